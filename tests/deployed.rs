@@ -1,7 +1,7 @@
-//! The program as operators run it: a process a node, over a real Cassandra cluster. And the store
-//! over that cluster.
+//! Tests of a production-like deployment, with one process per node on a real Cassandra cluster,
+//! and tests of the store on that cluster.
 //!
-//! All tests share one cluster and take turns on it. `tests/soak cassandra` runs them.
+//! All tests share one cluster and run one at a time. `tests/soak cassandra` runs them.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,8 +1,8 @@
-//! Stories of the services: the real program, with real servers at the far end.
+//! End-to-end tests of the services, which run the real program against real external servers.
 
 #![allow(clippy::unwrap_used)]
 
-// The SDK's example, which a story runs, knows it by this name.
+// One test runs the SDK's example, which imports the crate under this name.
 extern crate client as hearth_client;
 
 #[path = "services/clients.rs"]

@@ -1,5 +1,5 @@
-//! The whole system, told in stories: the real program, over real sockets, as strangers' clients
-//! see it.
+//! End-to-end tests of the whole system. They run the real program over real sockets, and use it as
+//! a third-party client would.
 
 #![allow(clippy::unwrap_used)]
 
@@ -65,7 +65,7 @@ mod tokens;
 use hearth_stories::http;
 use serde_json::{Value, json};
 
-/// A group of `owner` with these members, made at the edge at `base`. Its id.
+/// Creates a group with `members` at the edge `base`, and returns its id.
 async fn group(base: &str, owner_token: &str, name: &str, members: &[&str]) -> String {
     make_group(base, owner_token, json!({"name": name, "members": members})).await
 }

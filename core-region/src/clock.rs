@@ -1,5 +1,5 @@
-//! The clock of timed leases: it counts the time in which the machine is suspended (rule L8). Times
-//! shown to people are the wall clock's ([`tasks::clock`]).
+//! The clock for timed leases. It keeps running while the machine is suspended (rule L8).
+//! Timestamps shown to users come from the wall clock instead ([`node::clock`]).
 
 use std::time::Duration;
 
@@ -8,22 +8,22 @@ use nix::time::{ClockId, clock_gettime};
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const CLOCK: ClockId = ClockId::CLOCK_BOOTTIME;
-/// On these systems the monotonic clock counts it.
+/// On these systems the monotonic clock includes suspended time.
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
 const CLOCK: ClockId = ClockId::CLOCK_MONOTONIC;
 
-/// The clock of leases.
+/// Returns the current time of the lease clock.
 pub(crate) fn now() -> Uptime {
-    let now = clock_gettime(CLOCK).expect("every machine that Hearth runs on has this clock");
+    let now = clock_gettime(CLOCK).expect("every supported platform has this clock");
     Uptime(Duration::from(now))
 }
 
-/// Waits until it shows this. Returns what it shows then.
+/// Waits until the lease clock reaches `when`, and returns its current time.
 pub(crate) async fn until(when: Uptime) -> Uptime {
     loop {
         let now = now();
-        // A timer does not count a suspension, so it may be late; it is never early by more than
-        // its grain.
+        // Timers stop during a suspend, so they can fire late. They never fire early by more than
+        // their granularity.
         match when.0.checked_sub(now.0).filter(|left| !left.is_zero()) {
             Some(left) => tokio::time::sleep(left).await,
             None => return now,

@@ -1,4 +1,4 @@
-//! A core as its process sees it: started, looked at, drained, stopped.
+//! The public handle of a core: start, status, drain and stop.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,23 +28,23 @@ use crate::status::CoreStatus;
 use consumer::Consumers;
 use shard_client::{Response, ShardClient};
 
-/// What a core is started with.
+/// Options for starting a core.
 pub struct CoreOptions {
-    /// Who it is: the same as the mesh proves.
+    /// The ID of this node. It must match the identity that the mesh authenticates.
     pub node: NodeId,
-    /// The world, the same for all.
+    /// The topology, which is identical on all nodes.
     pub world: Arc<World>,
-    /// Its place in the mesh. The core takes all channels that are opened to it.
+    /// The mesh endpoint. The core accepts all incoming channels on it.
     pub mesh: Mesh,
-    /// Its region's view of the store.
+    /// The store handle for this node's region.
     pub store: Arc<dyn Store>,
     pub limits: Limits,
-    /// What follows the logs of its shards.
+    /// The consumers to run on the logs of this core's shards.
     pub consumers: Consumers,
 }
 
 impl CoreOptions {
-    /// With the default bounds.
+    /// Creates options with the default limits.
     #[must_use]
     pub fn new(
         node: NodeId,
@@ -57,8 +57,8 @@ impl CoreOptions {
     }
 }
 
-/// A running core; cheap to clone. When the last handle is dropped, it ends where it stands, as if
-/// the machine had failed: nothing acknowledged is lost, and another core goes on.
+/// A handle to a running core. Cheap to clone. Dropping the last handle aborts the core as if the
+/// machine had crashed: no acknowledged data is lost, and another core takes over.
 #[derive(Clone)]
 pub struct Core {
     running: Arc<Running>,
@@ -78,8 +78,8 @@ struct Running {
 }
 
 impl Core {
-    /// Claims the shards that it should serve and accepts streams. Call it inside the tokio runtime
-    /// that is to drive it.
+    /// Starts the core, which claims its shards and accepts streams. Must be called within the
+    /// tokio runtime that will run it.
     #[must_use]
     pub fn start(options: CoreOptions) -> Self {
         let CoreOptions { node, world, mesh, store, limits, consumers } = options;
@@ -150,14 +150,15 @@ impl Core {
         }
     }
 
-    /// Moves a conversation to a shard whose home is `to`, and resolves when it is served there; at
-    /// once if it is there already. Any core of the conversation's zone can be asked. What users
-    /// send during the move waits, and is sent on.
+    /// Moves a conversation to a shard whose home region is `to`. Resolves when the conversation is
+    /// served there, or immediately if it already is. Any core in the conversation's zone can run
+    /// the move. Messages sent during the move are held and then forwarded.
     ///
-    /// Dropped, it goes on, unless its home has not heard of it yet.
+    /// If the future is dropped, the move continues, provided that the conversation's owner has
+    /// already received the request.
     ///
     /// # Errors
-    /// Why it does not move.
+    /// Returns the reason why the conversation cannot be moved.
     pub async fn move_conversation(
         &self,
         conversation: ConversationId,
@@ -166,10 +167,7 @@ impl Core {
         let born = conversation.shard;
         let shard = ShardId { home: to, ..born };
         if conversation.kind == ConversationKind::User {
-            return Err(Refusal::new(
-                ErrorCode::BadRequest,
-                "a user's own stream stays where it was born",
-            ));
+            return Err(Refusal::new(ErrorCode::BadRequest, "a user stream cannot be moved"));
         }
         let zone =
             self.running.world.zone(born.zone).filter(|_| self.running.world.has_shard(&born));
@@ -177,18 +175,21 @@ impl Core {
             return Err(Refusal::new(ErrorCode::NotFound, "no such conversation"));
         };
         if !zone.regions.contains(&self.running.node.region) {
-            let message = format!("this core is not of its zone; ask one of zone {}", zone.name);
+            let message = format!(
+                "this core is outside the conversation's zone; use a core in zone {}",
+                zone.name
+            );
             return Err(Refusal::new(ErrorCode::ResidencyDenied, message));
         }
         if !self.running.world.has_shard(&shard) {
             let message =
-                format!("region {} does not keep conversations of its zone and class", to.0);
+                format!("region {} has no shard for the conversation's zone and durability", to.0);
             return Err(Refusal::new(ErrorCode::ResidencyDenied, message));
         }
-        if let Some(node) = self.running.mesh.lacking(Feature::Moves) {
+        if let Some(node) = self.running.mesh.node_without(Feature::Moves) {
             let message = format!(
-                "{node} lacks the feature \"{}\": upgrade it, and take the feature out of its \
-                 [mesh] withhold_features",
+                "{node} lacks the feature \"{}\": upgrade the node, and remove the feature \
+                 from its [mesh] withhold_features",
                 Feature::Moves
             );
             return Err(Refusal::new(ErrorCode::BadRequest, message));
@@ -196,16 +197,16 @@ impl Core {
         self.running.drive_move(conversation, MoveOrder::new(born, shard), &zone.regions).await
     }
 
-    /// The regions that are failed over in the zones of this core.
+    /// Returns the regions that are currently failed over in this core's zones.
     #[must_use]
     pub fn failed_over(&self) -> FailedOver {
         self.running.failover.known().borrow().clone()
     }
 
-    /// What [`Core::fail_over`] would leave missing now. Changes nothing.
+    /// Estimates the data that [`Core::fail_over`] would lose if called now. Changes nothing.
     ///
     /// # Errors
-    /// When nobody could serve the region's shards, or the store fails.
+    /// Fails if no other region could serve the region's shards, or if the store fails.
     pub async fn preview_failover(
         &self,
         region: RegionId,
@@ -213,12 +214,12 @@ impl Core {
         self.running.failover.preview(region).await
     }
 
-    /// Lets other regions serve the single-region shards of `region`, and resolves when they do.
-    /// Any core of a zone that they share can be asked. Dropped, a decision that was written
-    /// stands.
+    /// Fails over the single-region shards of `region`, and resolves when other regions serve them.
+    /// Any core that shares a zone with `region` can do this. If the future is dropped, a decision
+    /// that was already written remains in effect.
     ///
     /// # Errors
-    /// Why not. Nothing is decided about a region that is lost unless the loss is accepted.
+    /// See [`FailoverError`]. A region that is down is failed over only if `accept_loss` is set.
     pub async fn fail_over(
         &self,
         region: RegionId,
@@ -227,18 +228,18 @@ impl Core {
         self.running.failover.fail_over(region, accept_loss).await
     }
 
-    /// Cancels that, and resolves when the region serves its shards again. Nothing is lost by it.
-    /// Dropped as [`Core::fail_over`].
+    /// Reverts a failover without data loss, and resolves when the region serves its shards again.
+    /// Cancellation behaves as in [`Core::fail_over`].
     ///
     /// # Errors
-    /// Why not.
+    /// See [`FailoverError`].
     pub async fn fail_back(&self, region: RegionId) -> Result<FailoverReport, FailoverError> {
         self.running.failover.fail_back(region).await
     }
 
-    /// Gives every shard to its next owner, and resolves when that is done. Shards that nobody else
-    /// can serve are kept until [`Core::stop`]. No request is lost: the edges ask the next owner.
-    /// Dropped, it goes on draining.
+    /// Hands every shard over to its next owner, and resolves when that is done. Shards that no
+    /// other core can serve are kept until [`Core::stop`]. No request is lost, because edges resend
+    /// to the next owner. The drain continues if the future is dropped.
     pub async fn drain(&self) {
         const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
         self.running.mesh.set_draining(true);
@@ -248,20 +249,20 @@ impl Core {
         }
     }
 
-    /// Whether a drain has given away all that it can.
+    /// Returns whether the core is draining and has handed over every shard that it can.
     #[must_use]
     pub fn is_drained(&self) -> bool {
         *self.running.draining.borrow() && self.running.shards.is_drained()
     }
 
-    /// Ends a drain: this core takes shards again.
+    /// Cancels a drain, so that this core claims shards again.
     pub fn undrain(&self) {
         self.running.mesh.set_draining(false);
         self.running.draining.send_replace(false);
     }
 
-    /// Ends all terms in order: everything decided is committed, projected and answered. A term
-    /// that has not ended by the deadline is dropped, which loses nothing acknowledged.
+    /// Ends all terms gracefully: every decided change is committed, projected and acknowledged. A
+    /// term that is still running at the deadline is aborted, which loses no acknowledged data.
     pub async fn stop(&self, deadline: Duration) {
         self.running.tasks.stop(deadline).await;
     }
@@ -279,9 +280,9 @@ impl Running {
             if needs_replicas && !watermark::all_replicas_caught_up(&self.store, shard, zone).await
             {
                 let message = format!(
-                    "not every region of the zone has all messages of shard {shard}, and a \
-                     single-region conversation moves only when they do: wait, or bring the \
-                     missing region back"
+                    "not every region of the zone has replicated all messages of shard \
+                     {shard}, which is required to move a single-region conversation: wait, \
+                     or restore the missing region"
                 );
                 return Err(Refusal::new(ErrorCode::HomeUnavailable, message));
             }
@@ -290,19 +291,19 @@ impl Running {
                 Response::Moved(home) => MoveAnswer::Moved(home),
                 Response::Answered(Ok(Answer::Moving(home))) => MoveAnswer::Moving(home),
                 Response::Answered(Err(refusal)) => return Err(refusal),
-                Response::Answered(Ok(_)) => return Err(lost_sight()),
+                Response::Answered(Ok(_)) => return Err(shard_not_found()),
             };
             match order.on(answer) {
-                MoveProgress::AskAgain => {}
+                MoveProgress::Retry => {}
                 MoveProgress::Arrived(home) => return Ok(home),
-                MoveProgress::LostSight => return Err(lost_sight()),
+                MoveProgress::Inconsistent => return Err(shard_not_found()),
             }
         }
     }
 }
 
-fn lost_sight() -> Refusal {
-    Refusal::new(ErrorCode::HomeUnavailable, "its home cannot be found; try again")
+fn shard_not_found() -> Refusal {
+    Refusal::new(ErrorCode::HomeUnavailable, "failed to locate the conversation's shard; try again")
 }
 
 impl Drop for Running {

@@ -1,11 +1,11 @@
 //! Delivers committed changes, in slot order, to the streams that watch their conversations.
 //!
-//! A delivery is encoded once, and its bytes are shared by all streams. A watch that starts in the
-//! past is [replayed](replay) from the projections while live deliveries wait behind it, so that
-//! there is neither a hole nor a double. A stream that does not keep up loses the watch, and is
-//! told: `Lagged`. Other followers of the log use a [`log_tail`].
+//! Each delivery is encoded once, and all streams share the bytes. A watch that starts in the past
+//! is [replayed](replay) from the projections while live deliveries are buffered, so there are no
+//! gaps or duplicates. A stream that falls behind loses the watch and receives `Lagged`. Other
+//! readers of the log use [`consumer::log_tail`].
 //!
-//! Edges of another region watch through a [`relay`] there.
+//! Edges in other regions watch through a [`relay`] in their own region.
 
 pub(crate) mod relay;
 pub(crate) mod replay;
@@ -22,7 +22,7 @@ use wire::{ConversationId, ConversationKind, RegionId};
 
 use crate::outbox::Outbox;
 
-/// The watches of one shard in one term.
+/// The watches of one shard during one term.
 pub(crate) struct Feed {
     region: RegionId,
     streams: HashMap<u64, Stream>,
@@ -30,7 +30,7 @@ pub(crate) struct Feed {
     behind_max: usize,
     generations: u64,
     delivered: metrics::Counter,
-    crossed: Crossings,
+    crossed: CrossRegionCounters,
     lagged: metrics::Counter,
 }
 
@@ -41,21 +41,21 @@ struct Stream {
 
 struct Watch {
     to: Arc<Outbox>,
-    /// Told apart from an earlier watch of the same stream.
+    /// Distinguishes this watch from earlier watches of the same stream.
     generation: u64,
-    /// Everything up to it was delivered, or is being replayed.
+    /// All changes up to this version have been delivered or are being replayed.
     last_ver: u64,
-    /// While its past is replayed: what came since, oldest first.
+    /// During a replay, the buffered live deliveries, oldest first.
     behind: Option<Vec<Bytes>>,
 }
 
-/// Counts what is sent to other regions.
-struct Crossings {
+/// Counts the deliveries sent to other regions.
+struct CrossRegionCounters {
     conversations: metrics::Counter,
     user_streams: metrics::Counter,
 }
 
-impl Crossings {
+impl CrossRegionCounters {
     fn new() -> Self {
         let of = |kind| metrics::counter!("hearth_feed_crossings_total", "kind" => kind);
         Self { conversations: of("conversations"), user_streams: of("user-streams") }
@@ -82,7 +82,7 @@ impl Feed {
             behind_max,
             generations: 0,
             delivered: metrics::counter!("hearth_feed_deliveries_total"),
-            crossed: Crossings::new(),
+            crossed: CrossRegionCounters::new(),
             lagged: metrics::counter!("hearth_feed_lagged_total"),
         }
     }
@@ -91,7 +91,7 @@ impl Feed {
         self.streams.insert(outbox.id(), Stream { outbox, watched: HashSet::new() });
     }
 
-    /// A stream is gone, and its watches with it.
+    /// Removes a closed stream and its watches.
     pub(crate) fn detach(&mut self, outbox: &Outbox) {
         let Some(stream) = self.streams.remove(&outbox.id()) else { return };
         for conversation in stream.watched {
@@ -99,19 +99,19 @@ impl Feed {
         }
     }
 
-    /// All streams, which end with the term.
+    /// Returns all streams, so that they can be closed when the term ends.
     pub(crate) fn into_streams(self) -> impl Iterator<Item = Arc<Outbox>> {
         self.streams.into_values().map(|stream| stream.outbox)
     }
 
-    /// Whether this stream watches this conversation.
+    /// Returns whether the stream watches the conversation.
     pub(crate) fn is_watching(&self, outbox: &Outbox, conversation: &ConversationId) -> bool {
         self.streams.get(&outbox.id()).is_some_and(|stream| stream.watched.contains(conversation))
     }
 
-    /// Starts a watch after `last_ver`, in place of the stream's earlier one. Returns its
-    /// generation, or none when the stream is gone. With `replayed`, live deliveries wait for
-    /// [`Feed::replayed`].
+    /// Starts a watch after `last_ver`, replacing the stream's previous watch of the conversation.
+    /// Returns the generation of the watch, or `None` if the stream is closed. If `replayed` is
+    /// set, live deliveries are buffered until [`Feed::replayed`] is called.
     pub(crate) fn watch(
         &mut self,
         to: &Arc<Outbox>,
@@ -139,8 +139,8 @@ impl Feed {
         }
     }
 
-    /// Delivers a committed change to all that watch. `view`: the conversation right after a change
-    /// of members.
+    /// Delivers a committed change to all watchers. For a membership change, `view` is the state of
+    /// the conversation right after it.
     pub(crate) fn publish(&mut self, change: &Recorded, view: &Option<Box<View>>) {
         let conversation = change.conversation;
         let Some(watches) = self.watches.get_mut(&conversation) else { return };
@@ -160,7 +160,7 @@ impl Feed {
         }
     }
 
-    /// Passes a signal on to all that watch and have nothing to catch up with.
+    /// Forwards a signal to all watchers that are not being replayed.
     pub(crate) fn signal(&self, signalled: SignalDelivery) {
         let Some(watches) = self.watches.get(&signalled.conversation) else { return };
         let encoded = FromOwner::Signal(signalled).to_bytes();
@@ -169,13 +169,14 @@ impl Feed {
         }
     }
 
-    /// The past of a watch was replayed, or could not be: what waited behind it follows.
+    /// Handles the end of a replay. Sends the buffered live deliveries, or ends the watch as lagged
+    /// if the replay failed.
     pub(crate) fn replayed(&mut self, done: &replay::Done) {
         let watches = self.watches.get_mut(&done.conversation);
         let watch = watches.and_then(|watches| {
             watches.iter_mut().find(|watch| watch.generation == done.generation)
         });
-        // Unwatched, watched anew, or gone meanwhile.
+        // During the replay the watch was removed or replaced, or the stream closed.
         let Some(watch) = watch else { return };
         let behind = watch.behind.take().unwrap_or_default();
         let kept_up = done.complete && behind.iter().all(|encoded| watch.to.deliver(encoded));
@@ -185,14 +186,14 @@ impl Feed {
         }
     }
 
-    /// Ends all watches of a conversation that is in another shard, and tells them where.
+    /// Ends all watches of a conversation that has moved, and sends the watchers its new shard.
     pub(crate) fn moved(&mut self, conversation: ConversationId, placement: Home) {
         for to in self.take_watches(&conversation) {
             to.moved(None, conversation, placement);
         }
     }
 
-    /// Ends all watches of a conversation, whose changes have stopped coming.
+    /// Ends all watches of a conversation as lagged, because its changes no longer arrive.
     fn lag_all(&mut self, conversation: ConversationId) {
         self.take_watches(&conversation).iter().for_each(|to| to.lagged(conversation));
     }
@@ -207,7 +208,7 @@ impl Feed {
         watches.into_iter().map(|watch| watch.to).collect()
     }
 
-    /// Whether any stream watches it.
+    /// Returns whether any stream watches the conversation.
     fn has_watches(&self, conversation: &ConversationId) -> bool {
         self.watches.contains_key(conversation)
     }
@@ -220,7 +221,7 @@ impl Feed {
 }
 
 impl Watch {
-    /// False: it does not keep up.
+    /// Delivers or buffers a change. Returns `false` if the stream has fallen behind.
     fn take(&mut self, ver: u64, encoded: &Bytes, behind_max: usize) -> bool {
         if ver <= self.last_ver {
             return true;
@@ -260,7 +261,7 @@ mod tests {
     use wire::{Durability, Epoch, ShardId, ZoneId};
 
     use super::*;
-    use crate::outbox::Out;
+    use crate::outbox::Outgoing;
 
     pub(super) fn conversation() -> ConversationId {
         let shard =
@@ -279,7 +280,8 @@ mod tests {
         outbox
     }
 
-    /// The vers delivered, those named by answers, and how often it lagged.
+    /// Drains the outbox. Returns the delivered versions, the head versions in replies, and the
+    /// number of `Lagged` frames.
     pub(super) async fn delivered(outbox: &Outbox) -> (Vec<u64>, Vec<u64>, usize) {
         let (mut vers, mut heads, mut lagged) = (Vec::new(), Vec::new(), 0);
         if outbox.waiting() == 0 {
@@ -289,7 +291,7 @@ mod tests {
         outbox.take(&mut taken).await;
         for out in taken {
             match out {
-                Out::Delivery(encoded) => {
+                Outgoing::Delivery(encoded) => {
                     let FromOwner::Feed { deliveries } =
                         FromOwner::from_bytes(&feed_frame(&[encoded])).unwrap()
                     else {
@@ -297,10 +299,10 @@ mod tests {
                     };
                     vers.extend(deliveries.iter().map(|delivery| delivery.change.ver));
                 }
-                Out::Reply { outcome: Ok(Answer::Watching { head_ver, .. }), .. } => {
+                Outgoing::Reply { outcome: Ok(Answer::Watching { head_ver, .. }), .. } => {
                     heads.push(head_ver);
                 }
-                Out::Lagged(_) => lagged += 1,
+                Outgoing::Lagged(_) => lagged += 1,
                 other => unreachable!("{other:?}"),
             }
         }
@@ -308,7 +310,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_stream_gets_what_it_watches_once_and_in_order() {
+    async fn each_stream_receives_its_watched_changes_once_and_in_order() {
         let mut feed = Feed::new(RegionId(1), 10);
         let (a, b) = (stream(&mut feed, 1000), stream(&mut feed, 1000));
         feed.watch(&a, conversation(), 0, false);
@@ -325,7 +327,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn live_deliveries_wait_behind_a_replay() {
+    async fn live_deliveries_are_buffered_during_a_replay() {
         let mut feed = Feed::new(RegionId(1), 10);
         let a = stream(&mut feed, 1000);
         let generation = feed.watch(&a, conversation(), 5, true).unwrap();
@@ -338,7 +340,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_watches_what_has_moved_is_told_where_it_is_and_gets_no_more() {
+    async fn watchers_of_a_moved_conversation_are_redirected_and_receive_no_more_changes() {
         let mut feed = Feed::new(RegionId(1), 2);
         let (a, b) = (stream(&mut feed, 1000), stream(&mut feed, 1000));
         feed.watch(&a, conversation(), 0, false);
@@ -347,13 +349,13 @@ mod tests {
         feed.publish(&change(1), &None);
         let mut taken = VecDeque::new();
         a.take(&mut taken).await;
-        assert_eq!(taken, [Out::Moved { rid: None, conversation: conversation(), placement }]);
+        assert_eq!(taken, [Outgoing::Moved { rid: None, conversation: conversation(), placement }]);
         assert!(!feed.is_watching(&a, &conversation()));
         assert_eq!(b.waiting(), 0);
     }
 
     #[tokio::test]
-    async fn who_does_not_keep_up_loses_the_watch_and_is_told() {
+    async fn a_slow_stream_loses_its_watch_and_receives_lagged() {
         let mut feed = Feed::new(RegionId(1), 2);
         let (slow, replaying) = (stream(&mut feed, 1), stream(&mut feed, 1000));
         feed.watch(&slow, conversation(), 0, false);
@@ -361,7 +363,7 @@ mod tests {
         for ver in 1..=4 {
             feed.publish(&change(ver), &None);
         }
-        assert_eq!(delivered(&slow).await, (vec![1], vec![], 1), "one always fits");
+        assert_eq!(delivered(&slow).await, (vec![1], vec![], 1), "the first delivery always fits");
         assert_eq!(delivered(&replaying).await, (vec![], vec![], 1));
         assert!(feed.watches.is_empty());
     }

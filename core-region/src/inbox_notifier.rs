@@ -1,9 +1,13 @@
-//! The consumer `notes`: for every committed change of membership, a command to the own stream of
-//! each user concerned, in whatever region that is at home. So an inbox lists what its user is in.
-//! Of some messages the members are told too ([`activity`]). The other way, a user's own stream tells
-//! their direct conversations whom they block, and the directories of their tenant what they are called.
+//! The `notes` consumer, which keeps users' inboxes up to date. A note is a command that one
+//! conversation sends to another to notify it of a change.
 //!
-//! After a failure some commands are sent twice; `at_ver` makes the second one nothing.
+//! For every committed membership change, it sends a note to the user stream of each affected user,
+//! in whichever region that stream is homed, so that an inbox lists the user's conversations.
+//! Members are also notified of some messages ([`activity`]). In the other direction, blocks
+//! recorded in a user stream are forwarded to the user's direct conversations, and display names to
+//! the tenant's directories.
+//!
+//! After a failure some notes are sent twice. `at_ver` makes the duplicate a no-op.
 
 mod activity;
 mod pace;
@@ -29,20 +33,20 @@ use self::paced::PacedFrames;
 use consumer::retry::retry_forever;
 use consumer::{Consumer, ConsumerContext, ConsumerError, Done};
 
-/// Conversations whose facts are remembered.
-const FACTS_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("not zero");
-/// Commands of one shard that are sent and not answered. Full: later frames wait.
+/// Maximum number of conversations whose tenant and name are cached.
+const FACTS_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("the value is non-zero");
+/// Maximum number of commands per shard that await a response. At the limit, later frames wait.
 const OUTSTANDING_MAX: usize = 4_096;
-/// Notes of a frame that leave at once. A change whose notes do not fit is paced: small groups do
-/// not wait behind large ones.
-const AT_ONCE: usize = 64;
+/// Maximum number of notes per frame that are sent immediately. A change whose notes do not fit is
+/// rate-limited instead, so that small groups do not wait behind large ones.
+const UNPACED_NOTES_MAX: usize = 64;
 
-/// A conversation's tenant and, of a group, its name.
+/// The tenant of a conversation and, for a group, its name.
 type Facts = (TenantId, Option<SmolStr>);
-/// A command, where it goes, and in whose name.
+/// A command with its target conversation and the actor on whose behalf it is sent.
 type Note = (ConversationId, Actor, MeshCommand);
 
-/// See the module.
+/// The log consumer that updates users' inboxes.
 pub struct InboxNotifier {
     facts: LruCache<ConversationId, Facts>,
     outstanding: Arc<Semaphore>,
@@ -51,7 +55,8 @@ pub struct InboxNotifier {
 }
 
 impl InboxNotifier {
-    /// Makes the notifiers of one core, for [`Consumers::with`](super::Consumers::with).
+    /// Returns a factory for the notifiers of one core, to pass to
+    /// [`Consumers::with`](consumer::Consumers::with).
     pub fn of_core() -> impl Fn() -> Self + Send + Sync {
         let pace = Arc::<Pace>::default();
         move || Self {
@@ -62,8 +67,9 @@ impl InboxNotifier {
         }
     }
 
-    /// They leave after the paced notes of the frame's conversations: a stream drops the activity of
-    /// a conversation that its user has not joined yet.
+    /// Returns a future that sends the frame's activity notes. They are sent after the rate-limited
+    /// membership notes of the same conversations, because a user stream drops activity for a
+    /// conversation that its user has not joined yet.
     fn activity_notes(
         &mut self,
         frame: &LogFrame,
@@ -89,45 +95,47 @@ impl Consumer for InboxNotifier {
         let (mut at_once, mut paced) = (Vec::new(), Vec::new());
         for change in &frame.changes {
             let notes = self.commands_for(change, frame.slot, context).await?;
-            let fits = at_once.len() + notes.len() <= AT_ONCE;
+            let fits = at_once.len() + notes.len() <= UNPACED_NOTES_MAX;
             let list = if fits { &mut at_once } else { &mut paced };
             list.extend(notes);
         }
-        let told = self.told_in(&frame, context).await?;
-        if at_once.is_empty() && paced.is_empty() && told.is_empty() {
+        let user_notes = self.personal_notes_in(&frame, context).await?;
+        if at_once.is_empty() && paced.is_empty() && user_notes.is_empty() {
             let Some(active) = self.activity_notes(&frame, context) else { return Ok(Done::Now) };
             self.paced.note_open();
             return Ok(Done::When(Box::pin(active)));
         }
         self.paced.note_open();
-        let permits = (at_once.len() + told.len()).min(OUTSTANDING_MAX) as u32;
-        // Never closed. What is outstanding of earlier frames goes on meanwhile.
+        let permits = (at_once.len() + user_notes.len()).min(OUTSTANDING_MAX) as u32;
+        // The semaphore is never closed. Outstanding work of earlier frames continues during the
+        // wait.
         let permit = self.outstanding.clone().acquire_many_owned(permits).await.ok();
-        let sent = join_all(at_once.into_iter().map(|note| ask(context, note)));
+        let sent = join_all(at_once.into_iter().map(|note| request(context, note)));
         let paced = if paced.is_empty() {
             None
         } else {
             Some(self.paced.send(&frame, paced, context).await)
         };
         let active = self.activity_notes(&frame, context);
-        let told = told.into_iter().map(|(to, actor, command)| {
+        let user_notes = user_notes.into_iter().map(|(to, actor, command)| {
             let context = context.clone();
             async move {
-                // A name may be missing from a directory whose owner is too old; a block may not.
+                // A directory entry may be lost if the owner is too old to support it, but a block
+                // must not be.
                 let answer = match command {
-                    MeshCommand::NoteListed { .. } => context.ask(to, actor, command).await,
-                    _ => context.ask_until_answered(to, actor, command).await,
+                    MeshCommand::NoteListed { .. } => context.request(to, actor, command).await,
+                    _ => context.request_with_retry(to, actor, command).await,
                 };
                 if let Err(refusal) = answer {
-                    // A directory that is full.
+                    // For example, the directory is full.
                     metrics::counter!("hearth_notes_refused_total").increment(1);
-                    tracing::debug!(?refusal, %to, "a user's note was refused and is left out");
+                    tracing::debug!(?refusal, %to, "block or profile notification rejected, skipping it");
                 }
             }
         });
-        let told = join_all(told);
+        let user_notes = join_all(user_notes);
         let joined = async move {
-            join(sent, told).await;
+            join(sent, user_notes).await;
             drop(permit);
         };
         Ok(Done::When(Box::pin(async move {
@@ -181,7 +189,7 @@ impl InboxNotifier {
         };
         let to_stream = |(user, command): (UserId, MeshCommand)| {
             let Some(stream) = context.user_stream(&tenant, &user) else {
-                tracing::error!(%conversation, "a member of a tenant that the world does not know");
+                tracing::error!(%conversation, "conversation belongs to an unknown tenant");
                 return None;
             };
             Some((stream, Actor { tenant: tenant.clone(), user, device: None }, command))
@@ -189,7 +197,8 @@ impl InboxNotifier {
         Ok(commands(change, name.as_ref()).into_iter().filter_map(to_stream).collect())
     }
 
-    /// Those who join later are told the new name. An inbox reads it from the conversation.
+    /// Updates the cached name, so that users who join later receive the new one. Existing inboxes
+    /// read the name from the conversation.
     fn renamed(&mut self, id: ConversationId, settings: &[Setting]) {
         let Some((_, name)) = self.facts.get_mut(&id) else { return };
         for setting in settings {
@@ -199,17 +208,17 @@ impl InboxNotifier {
         }
     }
 
-    /// What users' own streams tell others: direct conversations whom their user blocks, directories
-    /// what their user is called.
-    async fn told_in(
+    /// Returns the notes caused by changes in user streams: blocks for direct conversations, and
+    /// display names for directories.
+    async fn personal_notes_in(
         &mut self,
         frame: &LogFrame,
         context: &ConsumerContext,
     ) -> Result<Vec<Note>, ConsumerError> {
-        let mut told = Vec::new();
+        let mut user_notes = Vec::new();
         for change in &frame.changes {
             let stream = change.conversation;
-            // A direct conversation has blocks too, and tells nobody.
+            // Direct conversations also record blocks, but do not forward them.
             if stream.kind != ConversationKind::User {
                 continue;
             }
@@ -222,12 +231,12 @@ impl InboxNotifier {
             let Some((tenant, _)) = facts else { continue };
             let actor = Actor { tenant: tenant.clone(), user: by.clone(), device: None };
             let notes = personal_notes(change, |to| match to {
-                To::Direct(user) => context.direct(&tenant, by, user),
-                To::People(letter) => context.directory(&tenant, letter),
+                NoteTarget::Direct(user) => context.direct(&tenant, by, user),
+                NoteTarget::People(letter) => context.directory(&tenant, letter),
             });
-            told.extend(notes.into_iter().map(|(to, command)| (to, actor.clone(), command)));
+            user_notes.extend(notes.into_iter().map(|(to, command)| (to, actor.clone(), command)));
         }
-        Ok(told)
+        Ok(user_notes)
     }
 
     async fn facts_of(
@@ -243,7 +252,7 @@ impl InboxNotifier {
         let rows = retry_forever(|| context.store().conversation(id)).await?;
         let new_name = rows.as_ref().and_then(|rows| rows.new_name().cloned());
         let Some(facts) = rows.and_then(|rows| rows.facts) else {
-            tracing::error!(conversation = %id, "a conversation has members and no facts");
+            tracing::error!(conversation = %id, "conversation has members but no metadata row");
             return Ok(None);
         };
         let facts = (facts.tenant, new_name.or(facts.name));
@@ -252,34 +261,34 @@ impl InboxNotifier {
     }
 }
 
-fn ask(
+fn request(
     context: &ConsumerContext,
     (stream, actor, command): Note,
 ) -> impl Future<Output = ()> + Send + use<> {
-    context.ask(stream, actor, command).map(move |answer| {
+    context.request(stream, actor, command).map(move |answer| {
         if let Err(refusal) = answer {
-            tracing::error!(?refusal, %stream, "a note was refused and is left out");
+            tracing::error!(?refusal, %stream, "notification rejected, skipping it");
         }
     })
 }
 
-/// Whom a user's own stream tells.
-enum To<'a> {
+/// The recipient of a note from a user stream.
+enum NoteTarget<'a> {
     /// The direct conversation with this user.
     Direct(&'a UserId),
-    /// The directory under this letter.
+    /// The user directory for this letter.
     People(char),
 }
 
-/// What an entry of a user's own stream means to others.
+/// Returns the commands that a change in a user stream causes in other conversations.
 fn personal_notes(
     change: &Change,
-    id: impl Fn(To<'_>) -> Option<ConversationId>,
+    id: impl Fn(NoteTarget<'_>) -> Option<ConversationId>,
 ) -> Vec<(ConversationId, MeshCommand)> {
     match &change.event {
         Event::Blocked(Blocked { user, active, since, .. }) => {
             let (user, active, since) = (user.clone(), *active, *since);
-            let direct = id(To::Direct(&user));
+            let direct = id(NoteTarget::Direct(&user));
             let note = MeshCommand::NoteBlocked { user, active, since };
             direct.map(|direct| (direct, note)).into_iter().collect()
         }
@@ -292,7 +301,7 @@ fn personal_notes(
             let note = |letter| {
                 let (display_name, since) = (name.clone(), *since);
                 let command = MeshCommand::NoteListed { letter, display_name, since };
-                Some((id(To::People(letter))?, command))
+                Some((id(NoteTarget::People(letter))?, command))
             };
             letters([by.as_str(), name, before]).into_iter().filter_map(note).collect()
         }
@@ -316,7 +325,7 @@ fn personal_notes(
     }
 }
 
-/// The commands that a change of membership means, each with its user.
+/// Returns the commands that a membership change causes, each with the affected user.
 fn commands(change: &Change, name: Option<&SmolStr>) -> Vec<(UserId, MeshCommand)> {
     let (conversation, at_ver) = (change.conversation, change.ver);
     let joined = |user: &UserId, joined_seq| {
@@ -372,14 +381,14 @@ mod tests {
     }
 
     #[test]
-    fn everyone_who_came_or_went_is_told_and_nobody_else() {
+    fn only_users_who_joined_or_left_are_notified() {
         let user = |name: &str| UserId::new(name).unwrap();
         let tenant = TenantId::new("demo").unwrap();
         let members = vec![(user("ann"), Role::Owner), (user("bob"), Role::Member)];
         let created = Event::Created(Created { tenant, name: None, by: user("ann"), members });
-        let told: Vec<_> =
+        let user_notes: Vec<_> =
             commands(&change(created), None).into_iter().map(|(user, _)| user).collect();
-        assert_eq!(told, [user("ann"), user("bob")], "who created it, too");
+        assert_eq!(user_notes, [user("ann"), user("bob")], "the creator is notified too");
 
         let changed = Event::MembersChanged(MembersChanged {
             by: user("ann"),
@@ -390,9 +399,12 @@ mod tests {
             member_count: 2,
             invite: None,
         });
-        let told = commands(&change(changed), None);
-        assert_eq!(told.len(), 2);
-        assert!(matches!(told[0], (_, MeshCommand::NoteJoined { joined_seq: 42, at_ver: 7, .. })));
-        assert!(matches!(told[1], (_, MeshCommand::NoteLeft { at_ver: 7, .. })));
+        let user_notes = commands(&change(changed), None);
+        assert_eq!(user_notes.len(), 2);
+        assert!(matches!(
+            user_notes[0],
+            (_, MeshCommand::NoteJoined { joined_seq: 42, at_ver: 7, .. })
+        ));
+        assert!(matches!(user_notes[1], (_, MeshCommand::NoteLeft { at_ver: 7, .. })));
     }
 }

@@ -1,5 +1,5 @@
-//! What comes into the owner task: from streams of edges and other cores, from the shard client of
-//! this node, from the salvage.
+//! Requests to the owner task. They come from the streams of edges and other cores, from this
+//! node's shard client, and from the salvage.
 
 use std::sync::Arc;
 
@@ -12,76 +12,77 @@ use wire::{ConversationId, Epoch, UserId};
 
 use crate::outbox::Outbox;
 
-/// The way into the owner task of a shard in one term.
+/// A handle to the owner task of a shard during one term.
 #[derive(Clone, Debug)]
 pub(crate) struct TermHandle {
-    /// Full: the sender waits. Closed: the term is over.
+    /// The request queue. Senders wait while it is full, and it closes when the term ends.
     pub(crate) inputs: mpsc::Sender<Input>,
 }
 
-/// What a stream hands to the owner task of its shard.
+/// A request from a stream to the owner task of its shard.
 pub(crate) struct Input {
-    /// Where the answer goes.
+    /// The outbox for the reply.
     pub(crate) from: Arc<Outbox>,
-    pub(crate) ask: Ask,
-    /// Of the frame that it came in.
+    pub(crate) request: OwnerRequest,
+    /// The size of the frame that carried the request.
     pub(crate) bytes: usize,
     pub(crate) arrived: Instant,
 }
 
 impl Input {
-    /// It arrives now.
-    pub(crate) fn new(from: Arc<Outbox>, ask: Ask, bytes: usize) -> Self {
-        Self { from, ask, bytes, arrived: Instant::now() }
+    /// Creates an input with the current time as its arrival time.
+    pub(crate) fn new(from: Arc<Outbox>, request: OwnerRequest, bytes: usize) -> Self {
+        Self { from, request, bytes, arrived: Instant::now() }
     }
 }
 
-/// See [`Input`]. What comes from other nodes has passed the [gate](crate::intake::gate).
-#[expect(clippy::large_enum_variant, reason = "a box would cost every message an allocation")]
-pub(crate) enum Ask {
-    /// The stream is there: it wants to hear when the term ends.
+/// The content of an [`Input`]. Requests from other nodes have passed the
+/// [gate](crate::intake::gate).
+#[expect(clippy::large_enum_variant, reason = "boxing would add an allocation per message")]
+pub(crate) enum OwnerRequest {
+    /// Registers a stream, so that it is notified when the term ends.
     Attach,
-    /// The stream is gone.
+    /// Unregisters a closed stream.
     Detach,
     /// See [`wire::stream::ToOwner::Command`].
     Command {
-        /// Unique on the stream.
+        /// The request ID, unique within the stream.
         rid: u64,
         actor: Actor,
         conversation: ConversationId,
         command: Command,
     },
-    /// From [`crate::replication::salvage`]: what a region that was left still holds, to be
-    /// appended again unless it is here.
+    /// A change stranded in a failed-over region, from [`crate::replication::salvage`]. It is
+    /// appended again unless the conversation already contains it.
     Recover {
-        /// Unique on the stream, or not asked for.
+        /// The request ID. It need not be unique if the sender ignores it.
         rid: u64,
-        /// As it was committed there.
+        /// The change as it was committed in that region.
         stranded: Box<Change>,
-        /// Of the first message of the conversation that was stranded.
+        /// The seq of the conversation's first stranded message.
         first_seq: u64,
     },
     /// See [`wire::stream::ToOwner::Query`].
     Query {
-        /// Unique on the stream.
+        /// The request ID, unique within the stream.
         rid: u64,
-        /// Who asks; none: an edge, for itself.
+        /// The requesting user, or `None` if an edge queries on its own behalf.
         actor: Option<Actor>,
         conversation: ConversationId,
         query: Query,
     },
     /// See [`wire::stream::ToOwner::Watch`].
     Watch {
-        /// Unique on the stream.
+        /// The request ID, unique within the stream.
         rid: u64,
         conversation: ConversationId,
-        /// Start after this `ver`; none: after the head.
+        /// The `ver` after which to start, or `None` to start after the head.
         after_ver: Option<u64>,
-        /// Which of these are members?
+        /// The users whose membership the reply should report.
         users: Vec<UserId>,
-        /// Of the change `after_ver`, as the edge has it.
+        /// The epoch of the edge's copy of the change `after_ver`.
         after_epoch: Option<Epoch>,
-        /// A feed relay sends the changes: only answer.
+        /// If set, a feed relay delivers the changes, and the owner only sends the reply.
         relayed: bool,
     },
     /// See [`wire::stream::ToOwner::Unwatch`].
@@ -90,13 +91,13 @@ pub(crate) enum Ask {
     Signal { actor: Actor, conversation: ConversationId, signal: Signal },
 }
 
-impl Ask {
-    /// Whether it may change the conversation.
+impl OwnerRequest {
+    /// Returns whether this is a command, which may change the conversation.
     pub(crate) fn is_command(&self) -> bool {
         matches!(self, Self::Command { .. })
     }
 
-    /// The number of a request that is answered from what the conversation is.
+    /// Returns the request ID, or `None` for requests that get no reply.
     pub(crate) fn rid(&self) -> Option<u64> {
         match self {
             Self::Command { rid, .. }

@@ -1,10 +1,11 @@
-//! Where frames of edges and of other cores enter, and where replies and the feed leave: the first
-//! step of a message in its home region, and the last.
+//! Receives frames from edges and other cores, and sends back replies and the feed. This is the
+//! first and the last step of a message in its home region.
 //!
-//! One task accepts channels. A shard's channel becomes a reader, which decodes, checks who may ask
-//! what ([`gate`]) and hands over to the owner task, and a writer, which empties the stream's
-//! [`outbox`]. Neither decides anything about a conversation. A malformed frame closes its channel.
-//! A full shard makes its readers wait, and so the mesh pushes back.
+//! One task accepts channels. Each shard channel gets a reader and a writer. The reader decodes
+//! frames, authorizes them ([`gate`]) and passes them to the owner task. The writer drains the
+//! stream's [outbox](crate::outbox). Neither makes decisions about conversations. A malformed frame
+//! closes its channel. When a shard's queue is full, its readers wait, which applies backpressure
+//! through the mesh.
 
 pub(crate) mod control;
 pub(crate) mod gate;
@@ -20,13 +21,13 @@ use topology::World;
 use tracing::Instrument;
 use wire::stream::Purpose;
 
-use self::stream::Carried;
+use self::stream::StreamKind;
 use crate::feed::relay::Relays;
 use crate::limits::Limits;
 use crate::replication::replica::Replica;
 use crate::shard_table::{HandoffSenders, ShardTable};
 
-/// What every task of the intake shares.
+/// State shared by all intake tasks.
 pub(crate) struct Intake {
     pub(crate) world: Arc<World>,
     pub(crate) mesh: Mesh,
@@ -36,11 +37,11 @@ pub(crate) struct Intake {
     pub(crate) replica: Replica,
     pub(crate) limits: Arc<Limits>,
     pub(crate) tasks: Tasks,
-    /// This core takes no more shards.
+    /// Whether this core is draining and accepts no more shards.
     pub(crate) draining: watch::Receiver<bool>,
 }
 
-/// Accepts channels until the mesh ends or the core stops.
+/// Accepts channels until the mesh shuts down or the core stops.
 pub(crate) async fn run(intake: Arc<Intake>) {
     let stopping = intake.tasks.stopping();
     while let Some(Some((peer, purpose, channel))) =
@@ -52,19 +53,20 @@ pub(crate) async fn run(intake: Arc<Intake>) {
                 let span = tracing::debug_span!("stream", %shard, %peer);
                 intake.tasks.spawn(
                     "stream",
-                    stream::run(intake_of_channel, Carried::All(shard), peer, channel)
+                    stream::run(intake_of_channel, StreamKind::All(shard), peer, channel)
                         .instrument(span),
                 );
             }
             Purpose::Feed { shard, owner } => {
                 let span = tracing::debug_span!("feed", %shard, %owner, %peer);
-                let carried = Carried::Feed { shard, owner };
+                let stream_kind = StreamKind::Feed { shard, owner };
                 intake.tasks.spawn(
                     "feed",
-                    stream::run(intake_of_channel, carried, peer, channel).instrument(span),
+                    stream::run(intake_of_channel, stream_kind, peer, channel).instrument(span),
                 );
             }
-            // The mesh refuses the unknown. Of the others, cores know nothing: dropped, they end.
+            // The mesh rejects unknown purposes. Cores do not serve the others, and dropping a
+            // channel closes it.
             Purpose::Unknown(_) | Purpose::Presence | Purpose::Report | Purpose::Service => {}
             Purpose::Replica => {
                 let span = tracing::debug_span!("replica", %peer);

@@ -1,11 +1,12 @@
-//! Renews the timed lease of this process in every zone: one task a zone, beside the shards. The
-//! terms that acknowledge by it read it here. The rules are [`Renewal`]'s.
+//! Renews the timed lease of this process, with one task per zone that is independent of the
+//! shards. Terms that acknowledge under the lease read its state from here. The rules are in
+//! [`Renewal`].
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conversation::shard::renewal::{Broken, Hold, Renew, Renewed};
+use conversation::shard::renewal::{LeaseGrant, LeaseRevoked, RenewalOp, RenewalResult};
 use conversation::shard::{Incarnation, Nonce, Renewal, Timing};
 use store::{CoreKey, Store, StoreError};
 use tasks::Tasks;
@@ -16,27 +17,27 @@ use wire::{NodeId, NodeRole, ZoneId};
 
 use crate::clock;
 
-/// Pause after an operation with an unknown outcome.
+/// Delay before retrying an operation whose outcome is unknown.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TimedLease {
-    /// Registered, and not known to be broken.
+    /// The registered incarnation, unless it is known to be revoked.
     pub(crate) incarnation: Option<Incarnation>,
-    /// Until when it may acknowledge.
-    pub(crate) hold: Option<Hold>,
+    /// The time until which this process may acknowledge.
+    pub(crate) hold: Option<LeaseGrant>,
 }
 
 /// The timed leases of this process. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct LeaseRenewers {
-    /// Whether shards may acknowledge by it, and the lease.
+    /// For each zone, whether shards may acknowledge under the lease, and the state of the lease.
     zones: Arc<HashMap<ZoneId, (bool, watch::Receiver<TimedLease>)>>,
 }
 
 impl LeaseRenewers {
-    /// Starts an incarnation in every zone of the node's region that has other cores: some of them
-    /// may have to know whether this one still runs.
+    /// Registers a lease in every zone of the node's region that has other cores, because they may
+    /// need to check whether this process is still running.
     pub(crate) fn start(
         world: &World,
         node: &NodeId,
@@ -66,8 +67,8 @@ impl LeaseRenewers {
         Self { zones: Arc::new(zones.collect()) }
     }
 
-    /// The lease in a zone in which another region could take shards over: shards there may
-    /// acknowledge by it. None elsewhere.
+    /// Returns the lease for a zone in which another region could take over shards, so that shards
+    /// there may acknowledge under it. Returns `None` for other zones.
     pub(crate) fn of(&self, zone: ZoneId) -> Option<watch::Receiver<TimedLease>> {
         self.zones.get(&zone).filter(|(by_lease, _)| *by_lease).map(|(_, held)| held.clone())
     }
@@ -82,8 +83,8 @@ struct LeaseRenewer {
 }
 
 impl LeaseRenewer {
-    /// Registers a lease and renews it until it breaks, then starts a new incarnation. Ends when no
-    /// shard needs one.
+    /// Registers a lease and renews it until it is revoked, then starts a new incarnation. Returns
+    /// when no shard needs the lease any more.
     async fn run(self) {
         let unused = self.held.clone();
         tokio::select! {
@@ -101,12 +102,12 @@ impl LeaseRenewer {
             tracing::warn!(
                 zone = self.zone.0,
                 %broken,
-                "timed lease broken, registering a new one"
+                "timed lease was revoked, registering a new one"
             );
         }
     }
 
-    async fn live(&self, incarnation: Nonce) -> Broken {
+    async fn live(&self, incarnation: Nonce) -> LeaseRevoked {
         let mut renewal = Renewal::new(incarnation, self.timing);
         loop {
             let next = match renewal.next(clock::now()) {
@@ -114,16 +115,16 @@ impl LeaseRenewer {
                 Err(broken) => return broken,
             };
             let renewed = match next {
-                Renew::Wait { until } => {
+                RenewalOp::Wait { until } => {
                     clock::until(until).await;
                     continue;
                 }
                 step => self.perform(step).await.unwrap_or_else(|error| {
                     tracing::debug!(%error, zone = self.zone.0, "timed lease: outcome unknown, retrying");
-                    Renewed::Unknown
+                    RenewalResult::Unknown
                 }),
             };
-            let unknown = renewed == Renewed::Unknown;
+            let unknown = renewed == RenewalResult::Unknown;
             if let Err(broken) = renewal.on(renewed) {
                 return broken;
             }
@@ -138,19 +139,19 @@ impl LeaseRenewer {
         }
     }
 
-    async fn perform(&self, step: Renew) -> Result<Renewed, StoreError> {
+    async fn perform(&self, step: RenewalOp) -> Result<RenewalResult, StoreError> {
         let Self { zone, node, store, .. } = self;
         Ok(match step {
-            Renew::Register { incarnation } => {
-                Renewed::Cas(store.register_core(*zone, node, incarnation).await?)
+            RenewalOp::Register { incarnation } => {
+                RenewalResult::Cas(store.register_core(*zone, node, incarnation).await?)
             }
-            Renew::Beat { incarnation, from } => {
-                Renewed::Cas(store.renew_core(*zone, node, incarnation, from).await?)
+            RenewalOp::Beat { incarnation, from } => {
+                RenewalResult::Cas(store.renew_core(*zone, node, incarnation, from).await?)
             }
-            Renew::Read { incarnation } => Renewed::Row(
+            RenewalOp::Read { incarnation } => RenewalResult::Row(
                 store.core_lease(CoreKey { zone: *zone, region: node.region, incarnation }).await?,
             ),
-            Renew::Wait { .. } => Renewed::Unknown,
+            RenewalOp::Wait { .. } => RenewalResult::Unknown,
         })
     }
 }

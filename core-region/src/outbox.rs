@@ -1,78 +1,80 @@
-//! What waits to leave on one shard stream: replies and the feed. The owner task fills it and never
-//! waits for it; the stream's writer empties it.
+//! The send queue of one shard stream, which holds replies and feed deliveries. The owner task
+//! fills it without ever waiting, and the stream's writer drains it.
 //!
-//! Replies are bounded by admission: a stream has a bounded number of open requests, and its reader
-//! waits for room. The feed is bounded in bytes, and says no when it is full.
+//! Replies are bounded by admission control: a stream has a limited number of open requests, and
+//! its reader waits for a permit. Feed deliveries are bounded in bytes, and are rejected when the
+//! limit is reached.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, Semaphore};
 use wire::change::Home;
 use wire::command::{Answer, Refusal};
 use wire::stream::StreamEnd;
 use wire::{ConversationId, NodeId};
 
-/// What a request came to.
+/// The result of a request.
 pub(crate) type Outcome = Result<Answer, Refusal>;
 
-/// One thing on its way out.
+/// An item in the send queue.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Out {
+pub(crate) enum Outgoing {
     Reply {
         rid: u64,
         outcome: Outcome,
-        /// Whether the request was admitted, so that there is room for another one now.
+        /// Whether the request holds an admission permit, which is released with this reply.
         admitted: bool,
     },
     /// The conversation is in another shard.
     Moved {
-        /// To which admitted request; none: a watch has ended.
+        /// The admitted request that this responds to, or `None` if it ends a watch.
         rid: Option<u64>,
         conversation: ConversationId,
         placement: Home,
     },
     /// An encoded delivery, shared by all streams that watch its conversation.
     Delivery(Bytes),
-    /// This watch was dropped.
+    /// The watch of this conversation was dropped because the stream fell behind.
     Lagged(ConversationId),
-    /// An encoded signal, for whoever knows signals.
+    /// An encoded signal. It is sent only to peers that support signals.
     Signal(Bytes),
-    /// A frame of this kind is not known here.
+    /// This node does not support frames of this kind.
     Unsupported(u16),
-    /// Nothing follows.
+    /// The last frame of the stream.
     End(StreamEnd),
 }
 
 pub(crate) struct Outbox {
-    /// Tells the streams of this process apart.
+    /// Identifies the stream within this process.
     id: u64,
-    /// The proven name of the other end.
+    /// The authenticated ID of the peer.
     peer: NodeId,
     waiting: Mutex<Waiting>,
-    /// Something waits, or the outbox was closed.
+    /// Notified when an item is queued or the outbox is closed.
     filled: Notify,
-    /// Requests that may still be admitted.
+    /// One permit per request that can still be admitted.
     room: Semaphore,
     feed_bytes_max: usize,
-    /// The feed was taken, or the outbox was closed.
+    /// Notified when the queue is drained or the outbox is closed.
     emptied: Notify,
 }
 
 #[derive(Default)]
 struct Waiting {
-    queue: VecDeque<Out>,
+    queue: VecDeque<Outgoing>,
     feed_bytes: usize,
-    /// No more is taken in: the stream has ended or is gone.
+    /// Whether the stream has ended or disconnected. A closed outbox discards new items.
     closed: bool,
 }
 
 impl Outbox {
-    /// Admits at most `requests` without an answer, holds at most `feed_bytes_max` of encoded feed.
+    /// Creates an outbox that admits at most `requests` open requests and buffers at most
+    /// `feed_bytes_max` bytes of encoded deliveries.
     pub(crate) fn new(peer: NodeId, requests: usize, feed_bytes_max: usize) -> Self {
         Self {
-            // Drawn, not counted: all cores of a process would share a count.
+            // A random ID avoids a global counter, which all cores in a process would share.
             id: rand::random(),
             peer,
             waiting: Mutex::default(),
@@ -83,34 +85,34 @@ impl Outbox {
         }
     }
 
-    /// Tells the streams of this process apart.
+    /// Returns the ID that identifies the stream within this process.
     pub(crate) fn id(&self) -> u64 {
         self.id
     }
 
-    /// The proven name of the other end.
+    /// Returns the authenticated ID of the peer.
     pub(crate) fn peer(&self) -> &NodeId {
         &self.peer
     }
 
-    /// Waits for room for one more request without an answer. Cancel safe.
+    /// Waits for a permit for one more open request. Cancel safe.
     pub(crate) async fn admit(&self) {
         if let Ok(permit) = self.room.acquire().await {
             permit.forget();
         }
     }
 
-    /// Puts in the answer to an admitted request.
+    /// Queues the reply to an admitted request.
     pub(crate) fn reply(&self, rid: u64, outcome: Outcome) {
-        self.push(Out::Reply { rid, outcome, admitted: true });
+        self.push(Outgoing::Reply { rid, outcome, admitted: true });
     }
 
-    /// Puts in the refusal of a request that was not admitted.
+    /// Queues an error for a request that was not admitted.
     pub(crate) fn refuse(&self, rid: u64, refusal: Refusal) {
-        self.push(Out::Reply { rid, outcome: Err(refusal), admitted: false });
+        self.push(Outgoing::Reply { rid, outcome: Err(refusal), admitted: false });
     }
 
-    /// Puts in a piece of the feed; false when there is no room for it, and then it was not put in.
+    /// Queues a feed delivery. Returns `false` without queuing it if the byte limit is reached.
     #[must_use]
     pub(crate) fn deliver(&self, encoded: &Bytes) -> bool {
         let mut waiting = self.lock();
@@ -121,13 +123,13 @@ impl Outbox {
             return false;
         }
         waiting.feed_bytes += encoded.len();
-        waiting.queue.push_back(Out::Delivery(encoded.clone()));
+        waiting.queue.push_back(Outgoing::Delivery(encoded.clone()));
         drop(waiting);
         self.filled.notify_one();
         true
     }
 
-    /// Puts in a signal, unless much of the feed waits: signals never delay a change.
+    /// Queues a signal, or drops it if the feed is backed up, so that signals never delay changes.
     pub(crate) fn signal(&self, encoded: &Bytes) {
         let mut waiting = self.lock();
         if waiting.closed || waiting.feed_bytes > self.feed_bytes_max / 8 {
@@ -135,12 +137,12 @@ impl Outbox {
             return;
         }
         waiting.feed_bytes += encoded.len();
-        waiting.queue.push_back(Out::Signal(encoded.clone()));
+        waiting.queue.push_back(Outgoing::Signal(encoded.clone()));
         drop(waiting);
         self.filled.notify_one();
     }
 
-    /// As [`Outbox::deliver`], but waits for room. Cancel safe.
+    /// Like [`Outbox::deliver`], but waits for capacity. Cancel safe.
     pub(crate) async fn deliver_when_room(&self, encoded: &Bytes) {
         loop {
             let emptied = self.emptied.notified();
@@ -153,27 +155,27 @@ impl Outbox {
         }
     }
 
-    /// Says that a watch was dropped.
+    /// Queues a notice that a watch was dropped.
     pub(crate) fn lagged(&self, conversation: ConversationId) {
-        self.push(Out::Lagged(conversation));
+        self.push(Outgoing::Lagged(conversation));
     }
 
-    /// Says in which shard a conversation is, as the answer to an admitted request, or as the end
-    /// of a watch (none).
+    /// Queues a redirect to the conversation's current shard. It responds to the admitted request
+    /// `rid`, or ends a watch if `rid` is `None`.
     pub(crate) fn moved(&self, rid: Option<u64>, conversation: ConversationId, placement: Home) {
-        self.push(Out::Moved { rid, conversation, placement });
+        self.push(Outgoing::Moved { rid, conversation, placement });
     }
 
-    /// Says that a frame was not understood.
+    /// Queues a notice that a frame kind is not supported.
     pub(crate) fn unsupported(&self, kind: u16) {
-        self.push(Out::Unsupported(kind));
+        self.push(Outgoing::Unsupported(kind));
     }
 
-    /// Puts in the last frame; what comes later is dropped.
+    /// Queues the last frame and closes the outbox. Later items are discarded.
     pub(crate) fn end(&self, end: StreamEnd) {
         let mut waiting = self.lock();
         if !waiting.closed {
-            waiting.queue.push_back(Out::End(end));
+            waiting.queue.push_back(Outgoing::End(end));
             waiting.closed = true;
         }
         drop(waiting);
@@ -181,7 +183,7 @@ impl Outbox {
         self.emptied.notify_waiters();
     }
 
-    /// The stream is gone: drops what waits and what comes later.
+    /// Closes the outbox after a disconnect, discarding queued and later items.
     pub(crate) fn abandon(&self) {
         let mut waiting = self.lock();
         waiting.closed = true;
@@ -191,9 +193,9 @@ impl Outbox {
         self.emptied.notify_waiters();
     }
 
-    /// Waits until something is there and moves all of it to `taken`, oldest first. Returns false
-    /// when the outbox is closed and empty. Cancel safe. One taker at a time.
-    pub(crate) async fn take(&self, taken: &mut VecDeque<Out>) -> bool {
+    /// Waits until the queue is not empty and moves all items to `taken`, oldest first. Returns
+    /// `false` if the outbox is closed and empty. Cancel safe. Must not be called concurrently.
+    pub(crate) async fn take(&self, taken: &mut VecDeque<Outgoing>) -> bool {
         loop {
             {
                 let mut waiting = self.lock();
@@ -209,21 +211,24 @@ impl Outbox {
             }
             self.filled.notified().await;
         }
-        let answers = |out: &&Out| {
-            matches!(out, Out::Reply { admitted: true, .. } | Out::Moved { rid: Some(_), .. })
+        let answers = |out: &&Outgoing| {
+            matches!(
+                out,
+                Outgoing::Reply { admitted: true, .. } | Outgoing::Moved { rid: Some(_), .. }
+            )
         };
         let answered = taken.iter().filter(answers).count();
         self.room.add_permits(answered);
         true
     }
 
-    /// How much waits to leave.
+    /// Returns the number of queued items.
     #[cfg(test)]
     pub(crate) fn waiting(&self) -> usize {
         self.lock().queue.len()
     }
 
-    fn push(&self, out: Out) {
+    fn push(&self, out: Outgoing) {
         let mut waiting = self.lock();
         if waiting.closed {
             return;
@@ -234,8 +239,7 @@ impl Outbox {
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        // Nothing that holds the lock can panic half way; a poisoned queue is still whole.
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 }
 
@@ -247,13 +251,13 @@ mod tests {
         Outbox::new("r1/edge/1".parse().unwrap(), requests, feed_bytes)
     }
 
-    async fn all(outbox: &Outbox) -> Vec<Out> {
+    async fn all(outbox: &Outbox) -> Vec<Outgoing> {
         let mut taken = VecDeque::new();
         if outbox.take(&mut taken).await { taken.into() } else { Vec::new() }
     }
 
     #[tokio::test]
-    async fn a_full_feed_says_no_and_answers_still_pass() {
+    async fn a_full_feed_rejects_deliveries_but_accepts_replies() {
         let outbox = outbox(10, 10);
         assert!(outbox.deliver(&Bytes::from_static(b"12345678")));
         assert!(!outbox.deliver(&Bytes::from_static(b"12345678")));
@@ -261,12 +265,12 @@ mod tests {
         assert_eq!(all(&outbox).await.len(), 2);
         assert!(
             outbox.deliver(&Bytes::from_static(b"longer than the whole bound")),
-            "one always fits"
+            "the first delivery always fits"
         );
     }
 
     #[tokio::test]
-    async fn a_stream_with_too_many_open_requests_waits_until_one_is_answered() {
+    async fn a_stream_with_too_many_open_requests_waits_for_a_reply() {
         let outbox = outbox(2, 10);
         outbox.admit().await;
         outbox.admit().await;
@@ -276,19 +280,19 @@ mod tests {
         outbox.reply(1, Ok(Answer::Noted));
         assert!(
             futures_util::poll!(&mut third).is_pending(),
-            "not before it was taken to be written"
+            "the permit is released only when the writer takes the reply"
         );
         all(&outbox).await;
         third.await;
     }
 
     #[tokio::test]
-    async fn nothing_follows_the_end() {
+    async fn items_after_the_end_are_discarded() {
         let outbox = outbox(2, 10);
         outbox.end(StreamEnd::Stopping);
         outbox.reply(1, Ok(Answer::Noted));
         assert!(outbox.deliver(&Bytes::from_static(b"x")));
-        assert_eq!(all(&outbox).await, vec![Out::End(StreamEnd::Stopping)]);
+        assert_eq!(all(&outbox).await, vec![Outgoing::End(StreamEnd::Stopping)]);
         assert!(all(&outbox).await.is_empty());
     }
 }

@@ -1,31 +1,33 @@
-//! The owner of a shard: one task that serves it in one term. Requests come in through one bounded
-//! queue, are decided on top of everything decided before, and gather in a frame. Frames go to the
-//! log several at a time; the replies and deliveries of a frame leave when it is committed, in slot
-//! order, and not before (DESIGN 3.1):
+//! The shard owner: a task that serves one shard for one term. Requests arrive through a bounded
+//! queue, are validated against the state that includes all earlier requests, and are batched into
+//! a frame. Several frames may be in flight to the log at once. A frame's replies and deliveries
+//! are sent only after it commits, in slot order. The commit protocol (see
+//! `docs/internals/design-rules.md`) is:
 //!
-//! append at (slot, epoch) at quorum -> then a read of the fence, started after the append
-//! succeeded, or of the clock against the timed lease, or both, as the zone and the durability
-//! class say -> no newer epoch, and the lease holds: acknowledge, feed, project. A newer epoch, or
-//! a broken lease: stop, acknowledge nothing. Unknown outcome: the same frame into the same slot
-//! again.
+//! 1. Append the frame at (slot, epoch) with a quorum write. If the outcome is unknown, retry the
+//!    same frame in the same slot.
+//! 2. Confirm ownership. Depending on the zone and the durability class, read the fence (the read
+//!    must start after the append succeeded), check the clock against the timed lease, or both.
+//! 3. If there is no newer epoch and the lease is valid, acknowledge the frame, publish it to the
+//!    feed and project it. Otherwise stop and acknowledge nothing.
 //!
-//! The rules stand in [`conversation`]; the parts here do their I/O.
+//! The rules are implemented in [`conversation`]; these modules perform the I/O.
 //!
-//! | module | what it does |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`task`] | the select loop: requests in, commits and projections forward |
-//! | [`backlog`] | requests that wait for their turn while there is no room |
-//! | [`requests`] | the queue of each conversation, in order |
-//! | [`cache`], [`entry`] | the conversations in memory, bounded by count and bytes |
-//! | [`load`], [`dedupe_lookup`], [`message_lookup`] | what requests wait for from the store |
-//! | [`dedupe_preload`] | spares a sender's later sends that wait |
-//! | [`dispatch`] | hands one request to the part that answers it |
-//! | [`decide`], [`query`], [`watch`] | those parts |
-//! | [`receipts`] | when receipts are committed and told |
-//! | [`relocation`], [`moves`] | conversations that leave this shard or come to it |
-//! | [`commit`] | frames being filled and written |
-//! | [`shedding`] | what is left undone while requests wait long |
-//! | [`trimmer`] | drops the old part of the log |
+//! | [`task`] | The select loop, which accepts requests and drives commits and projections |
+//! | [`backlog`] | Requests that are queued while the owner is at capacity |
+//! | [`requests`] | The ordered request queue of each conversation |
+//! | [`cache`], [`entry`] | The in-memory conversations, bounded by count and bytes |
+//! | [`load`], [`dedupe_lookup`], [`message_lookup`] | Store reads that requests wait for |
+//! | [`dedupe_preload`] | Preloads deduplication state, so that a sender's later sends need no store read |
+//! | [`dispatch`] | Routes a request to its handler |
+//! | [`decide`], [`query`], [`watch`] | The request handlers |
+//! | [`receipts`] | Schedules the commit and announcement of receipts |
+//! | [`relocation`], [`moves`] | Moves conversations into and out of this shard |
+//! | [`commit`] | Fills and writes frames |
+//! | [`shedding`] | Sheds load while queueing delay is high |
+//! | [`trimmer`] | Deletes old log rows |
 
 mod backlog;
 mod cache;
@@ -59,7 +61,7 @@ use topology::World;
 use wire::stream::StreamEnd;
 use wire::{NodeId, RegionId, ShardId, Slot};
 
-use crate::input::{Ask, Input};
+use crate::input::{Input, OwnerRequest};
 use crate::lease_renewal::TimedLease;
 use crate::limits::Limits;
 use crate::outbox::Outbox;
@@ -69,12 +71,12 @@ use shard_client::ShardClient;
 
 pub(crate) use task::OwnerTask;
 
-/// What a term is served with.
+/// The configuration and dependencies of an owner task.
 pub(crate) struct OwnerOptions {
     pub(crate) shard: ShardId,
-    /// The regions of its zone.
+    /// The regions of the shard's zone.
     pub(crate) zone: Vec<RegionId>,
-    /// How long the log keeps rows that everyone has read.
+    /// How long the log retains rows after all readers have passed them.
     pub(crate) log_kept: Duration,
     pub(crate) node: NodeId,
     pub(crate) store: Arc<dyn Store>,
@@ -84,37 +86,37 @@ pub(crate) struct OwnerOptions {
     pub(crate) consumers: Consumers,
     pub(crate) progress: Arc<Progress>,
     pub(crate) world: Arc<World>,
-    /// For the times of messages.
+    /// The source of message timestamps.
     pub(crate) wall_clock: WallClock,
-    /// Of this process; none where none is kept.
+    /// The timed lease of this process, or `None` if it holds none in this zone.
     pub(crate) timed_lease: Option<tokio_watch::Receiver<TimedLease>>,
 }
 
-/// How a term ended.
-pub(crate) enum Ended {
-    /// Another owner has come. What was not acknowledged never is, by this one.
+/// The way in which a term ended.
+pub(crate) enum TermEnd {
+    /// Another owner has taken over. This owner acknowledges none of its pending changes.
     Fenced(Stopped),
-    /// As asked: everything decided is committed and projected, and the checkpoint says so. All
-    /// that was ever acknowledged stands before this slot, and this owner acknowledges nothing
-    /// more.
+    /// The term ended on request. All decided changes are committed and projected, and the
+    /// checkpoint is written. Every acknowledged change is before this slot, and this owner
+    /// acknowledges nothing more.
     Drained(Option<Slot>),
 }
 
-/// Those who are still to hear that the term has ended.
+/// The streams that must still be notified that the term has ended.
 pub(crate) struct ShutdownNotice {
     streams: Vec<Arc<Outbox>>,
     inputs: mpsc::Receiver<Input>,
 }
 
 impl ShutdownNotice {
-    /// Ends all streams of the term.
+    /// Closes all streams of the term.
     pub(crate) fn end(mut self, end: &StreamEnd) {
         for stream in self.streams {
             stream.end(end.clone());
         }
         self.inputs.close();
         while let Ok(input) = self.inputs.try_recv() {
-            if matches!(input.ask, Ask::Attach) {
+            if matches!(input.request, OwnerRequest::Attach) {
                 input.from.end(end.clone());
             }
         }

@@ -1,10 +1,11 @@
-//! Which shards this core serves. A supervisor watches the membership and tells each shard's
-//! [`runner`] who should own it; the runner claims, serves and hands over. `topology` says who
-//! should own a shard; a conditional write says who does.
+//! Determines which shards this core serves. A supervisor watches the membership and sends the
+//! desired owner of each shard to its [`runner`], which claims, serves and hands over the shard.
+//! `topology` computes the desired owner, but a conditional write in the store determines the
+//! actual one.
 
 mod claim;
-mod company;
 mod handover;
+mod isolation;
 mod runner;
 
 use std::collections::HashMap;
@@ -28,20 +29,20 @@ use consumer::Consumers;
 use shard_client::ShardClient;
 use store::Store;
 
-/// A core that has just started waits this long to see all others before it claims anything.
+/// How long a newly started core waits to see all other cores before it claims any shard.
 const MEMBERSHIP_SETTLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// Who should own a shard, as this core sees it.
+/// The node that should own a shard, according to this core's view of the membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum DesiredOwner {
     Unknown,
     ThisCore,
     Other(NodeId),
-    /// No live core, or this one, which sees too little of the zone to act.
+    /// No live core can own the shard, or this core should but sees too little of the zone to act.
     Nobody,
 }
 
-/// What all shards share.
+/// The configuration and dependencies shared by all shard runners.
 #[derive(Clone)]
 pub(crate) struct OwnershipOptions {
     pub(crate) node: NodeId,
@@ -56,7 +57,7 @@ pub(crate) struct OwnershipOptions {
     pub(crate) failed_over: watch::Receiver<FailedOver>,
 }
 
-/// All shards that this core may have to serve.
+/// The ownership state of all shards that this core may have to serve.
 pub(crate) struct Ownership {
     pub(crate) shard_table: Arc<ShardTable>,
     pub(crate) handoffs: HandoffSenders,
@@ -65,7 +66,8 @@ pub(crate) struct Ownership {
 }
 
 impl Ownership {
-    /// Starts the runners and their supervisor. `draining`: this core wants to own no shard.
+    /// Starts the runners and their supervisor. While `draining` is true, this core gives up its
+    /// shards.
     pub(crate) fn start(options: OwnershipOptions, draining: watch::Receiver<bool>) -> Self {
         let mut states = HashMap::new();
         let mut handoffs = HashMap::new();
@@ -99,7 +101,7 @@ impl Ownership {
         Self { shard_table: Arc::new(ShardTable::new(states)), handoffs, progress, desired_owners }
     }
 
-    /// Whether every shard that another core could serve is served by another.
+    /// Returns whether this core has handed over every shard that another core can serve.
     pub(crate) fn is_drained(&self) -> bool {
         self.progress.iter().all(|progress| {
             let status = progress.status();
@@ -112,7 +114,8 @@ impl Ownership {
     }
 }
 
-/// The shards of the node's zones. Those of other regions come to it when their home is lost.
+/// Returns the shards of the node's zones. This includes shards of other regions, which the node
+/// may serve if their home region is lost.
 fn servable(world: &World, node: &NodeId) -> Vec<ShardId> {
     let in_zone = |shard: &ShardId| {
         world.zone(shard.zone).is_some_and(|zone| zone.regions.contains(&node.region))
@@ -120,7 +123,7 @@ fn servable(world: &World, node: &NodeId) -> Vec<ShardId> {
     world.all_shards().into_iter().filter(in_zone).collect()
 }
 
-/// Tells every runner who should own its shard, at every change of the membership.
+/// Sends each runner the desired owner of its shard whenever the membership changes.
 async fn supervise(
     options: OwnershipOptions,
     mut draining: watch::Receiver<bool>,
@@ -129,7 +132,7 @@ async fn supervise(
     let mut membership = options.mesh.membership();
     let mut failed_over = options.failed_over.clone();
     let all_there = membership.wait_for(|membership| sees_all_cores(&options.world, membership));
-    // A timeout is not fatal: a core that comes later is given its shards then.
+    // A timeout is harmless: a core that appears later is handed its shards then.
     let _ = tokio::time::timeout(MEMBERSHIP_SETTLE_TIMEOUT, all_there).await;
     loop {
         let live =

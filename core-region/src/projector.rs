@@ -1,18 +1,18 @@
-//! Behind the commit: turns committed frames into rows, in the background.
+//! Writes committed frames to the projections in the background.
 //!
-//! The projector gathers frames and projects them together, so a row that each message rewrites (a
-//! head, a last message, a read cursor) is written once a batch. A batch begins when the first of
-//! these holds:
-//! - [`GATHER_INTERVAL`] has passed since the last batch began, so a frame after a quiet time goes
-//!   at once;
-//! - as many changes or bytes wait as one batch takes;
-//! - a reader waits for one of the frames ([`Projected::reach`]): the owner's reads never lag;
-//! - the term drains.
+//! Frames are projected in batches, so a row that every message rewrites (a head, a last message, a
+//! read cursor) is written once per batch. A batch starts as soon as one of these conditions holds:
+//! - [`GATHER_INTERVAL`] has passed since the previous batch started, so the first frame after an
+//!   idle period is projected immediately.
+//! - The queued changes or bytes fill a batch.
+//! - A reader is waiting for one of the frames ([`Projected::reach`]), so reads through the owner
+//!   never lag.
+//! - The term is draining.
 //!
-//! Reads past the owner lag by about the interval: an inbox shows the heads of other shards so
-//! late. The checkpoint stays behind what is gathered, so the next owner projects it from the log.
-//! Batches overlap (each row has a stamp that ranks it, so their order does not matter) and count
-//! as projected in slot order only.
+//! Reads that bypass the owner lag by about the interval, for example the heads of other shards in
+//! an inbox. The checkpoint stays before the queued frames, so the next owner projects them from
+//! the log. Batches run concurrently: each row has a stamp that orders it, so the write order does
+//! not matter. Frames are reported as projected in slot order only.
 
 mod gathered;
 mod marks;
@@ -34,19 +34,19 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use wire::{Durability, Epoch, RegionId, ShardId, Slot};
 
-use self::gathered::Gathered;
+use self::gathered::FrameBatch;
 use self::marks::Marks;
 use crate::limits::Limits;
 
-/// Pause before a projection or a mark is tried again.
+/// Delay before a failed write of a projection or a mark is retried.
 const RETRY: Duration = Duration::from_millis(50);
-/// From the begin of one batch to that of the next, if nothing hurries it. A part of the
-/// checkpoint's interval.
+/// Time between the starts of two batches, unless a batch is needed sooner. It is a fraction of the
+/// checkpoint interval.
 const GATHER_INTERVAL: Duration = Duration::from_millis(100);
-/// Frames taken from the queue in one turn.
-const FRAMES_AT_ONCE: usize = 64;
+/// Maximum number of frames received from the queue per iteration.
+const FRAMES_PER_ITERATION: usize = 64;
 
-/// The term's end of the projector. When it is dropped, the projector ends with it.
+/// The term's handle to the projector. Dropping it stops the projector.
 pub(crate) struct Projector {
     frames: mpsc::Sender<Arc<LogFrame>>,
     committed: watch::Sender<Slot>,
@@ -55,7 +55,7 @@ pub(crate) struct Projector {
 }
 
 impl Projector {
-    /// For a term that starts at `start`, with everything before it projected.
+    /// Starts the projector for a term that begins at `start`. All earlier slots must be projected.
     pub(crate) fn start(
         tasks: &Tasks,
         store: Arc<dyn Store>,
@@ -64,7 +64,8 @@ impl Projector {
         start: Slot,
         limits: &Arc<Limits>,
     ) -> Self {
-        // As many as the term lets wait: each frame has at least one change.
+        // Large enough for all frames that the term leaves unprojected, because each frame counts
+        // as at least one change.
         let (frames, frames_in) =
             mpsc::channel(limits.changes_unprojected + limits.frames_in_flight + 1);
         let (committed, committed_in) = watch::channel(start);
@@ -77,7 +78,7 @@ impl Projector {
             store,
             shard,
             at_once: limits.projections_at_once,
-            gathered: Gathered::new(limits.changes_unprojected),
+            gathered: FrameBatch::new(limits.changes_unprojected),
             projected: projected_out,
             wanted: wanted_in,
         };
@@ -87,30 +88,29 @@ impl Projector {
         Self { frames, committed, projected, finish: Some(finish) }
     }
 
-    /// Takes a committed frame; they come in slot order. Never waits: the term bounds how far it
-    /// runs ahead.
+    /// Queues a committed frame. Frames must arrive in slot order. Never waits, because the term
+    /// limits the number of unprojected changes.
     pub(crate) fn take(&self, frame: Arc<LogFrame>) {
         self.committed.send_replace(frame.slot.next());
-        // The task is gone only when the core is being killed. Were the queue full, a committed
-        // frame would never be projected: then the term must end here, and the next owner projects
-        // it.
+        // The task is gone only when the core is being killed. If the queue were full, a committed
+        // frame would never be projected, so the term must panic and let the next owner project it.
         assert!(
             !matches!(self.frames.try_send(frame), Err(TrySendError::Full(_))),
-            "the term bounds what waits"
+            "the term limits the number of unprojected frames"
         );
     }
 
-    /// Everything before this slot is projected.
+    /// Returns the tracker of the slot before which everything is projected.
     pub(crate) fn projected(&self) -> Projected {
         self.projected.clone()
     }
 
-    /// Everything before this slot is acknowledged.
+    /// Returns a receiver for the slot before which everything is acknowledged.
     pub(crate) fn committed(&self) -> watch::Receiver<Slot> {
         self.committed.subscribe()
     }
 
-    /// Waits until everything taken is projected and both marks say so.
+    /// Waits until all queued frames are projected and both marks are written.
     pub(crate) async fn finish(mut self) {
         let (done, wait) = oneshot::channel();
         if self.finish.take().is_some_and(|finish| finish.send(done).is_ok()) {
@@ -122,11 +122,11 @@ impl Projector {
 struct Task {
     store: Arc<dyn Store>,
     shard: ShardId,
-    /// Batches.
+    /// Maximum number of concurrent batches.
     at_once: usize,
-    gathered: Gathered,
+    gathered: FrameBatch,
     projected: watch::Sender<Slot>,
-    /// Somebody waits for everything before it.
+    /// A reader is waiting for all slots before this one.
     wanted: watch::Receiver<Slot>,
 }
 
@@ -134,7 +134,7 @@ impl Task {
     async fn run(mut self, mut frames: mpsc::Receiver<Arc<LogFrame>>) {
         let mut under_way: FuturesOrdered<Pin<Box<dyn Future<Output = Slot> + Send>>> =
             FuturesOrdered::new();
-        let mut taken = Vec::with_capacity(FRAMES_AT_ONCE);
+        let mut taken = Vec::with_capacity(FRAMES_PER_ITERATION);
         let mut next_at = Instant::now();
         let mut open = true;
         while open || !under_way.is_empty() || !self.gathered.is_empty() {
@@ -148,7 +148,7 @@ impl Task {
             tokio::select! {
                 biased;
                 Some(slot) = under_way.next() => { self.projected.send_replace(slot.next()); }
-                count = frames.recv_many(&mut taken, FRAMES_AT_ONCE),
+                count = frames.recv_many(&mut taken, FRAMES_PER_ITERATION),
                     if open && !self.gathered.is_full() =>
                 {
                     open = count > 0;
@@ -166,14 +166,15 @@ impl Task {
     }
 }
 
-/// Projects them until it is done, and returns the last slot.
+/// Projects the frames, retrying until it succeeds, and returns the last slot.
 async fn project(store: Arc<dyn Store>, shard: ShardId, frames: Vec<Arc<LogFrame>>) -> Slot {
     project_frames(&store, shard, &frames).await;
-    frames.last().map(|frame| frame.slot).expect("a batch has a frame")
+    frames.last().map(|frame| frame.slot).expect("a batch is never empty")
 }
 
-/// Fail points of the simulator's mutants rank receipts as other rows, and edits as if they were
-/// later than they are; they do nothing elsewhere.
+/// Converts frames to rows. The fail points are for the simulator's mutation tests and have no
+/// effect in other builds: one stamps receipts like other rows, and the other gives edits a later
+/// stamp than they should have.
 fn rows<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
     fail::fail_point!("cursor-moves-back", |_| {
         let last = frames.last().map(|frame| frame.borrow().at()).unwrap_or_default();
@@ -199,7 +200,8 @@ fn rows<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
     projection::project_all(frames)
 }
 
-/// Writes every row of these frames. A projection may be repeated, and must not be left out.
+/// Writes all rows of the frames, retrying until it succeeds. A projection may be repeated but must
+/// never be skipped.
 pub(crate) async fn project_frames<F: Borrow<LogFrame>>(
     store: &Arc<dyn Store>,
     shard: ShardId,
@@ -207,7 +209,7 @@ pub(crate) async fn project_frames<F: Borrow<LogFrame>>(
 ) {
     while let Err(error) = store.project(shard, rows(frames)).await {
         let first = frames.first().map(|frame| frame.borrow().slot.0);
-        tracing::debug!(%error, first, "projection failed, trying again");
+        tracing::debug!(%error, first, "projection failed, retrying");
         tokio::time::sleep(RETRY).await;
     }
 }

@@ -1,7 +1,8 @@
-//! Reads pages of history, changes and inboxes from the projections, once these are as far as the
-//! log was when the query came: a user finds whatever they were told of.
+//! Reads pages of history, changes and inboxes from the projections. A read waits until the
+//! projections include everything that was committed when the query arrived, so a user sees every
+//! change that was acknowledged or delivered to them.
 //!
-//! The owner task has settled what may be read, and up to where.
+//! The owner task has already authorized the read and set its upper bound.
 
 pub(crate) mod inbox;
 mod receipts;
@@ -25,24 +26,24 @@ use consumer::Projected;
 use consumer::retry::retry_within;
 use shard_client::ShardClient;
 
-/// A read that takes longer is refused; the edge may ask again.
+/// A read that takes longer is rejected, and the edge may retry.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
-/// Bytes of one answer: a mesh frame, less what stands around it.
+/// Maximum size of a response in bytes: a mesh frame minus room for the envelope.
 const ANSWER_BYTES: usize = MESH_FRAME_BYTES - 64 * 1024;
-/// An upper estimate of what the view of a group takes that comes with a change, bytes.
+/// Upper estimate of the size of the group view attached to a change, in bytes.
 const VIEW_BYTES: usize = 2_560;
-/// An upper estimate of what a line of an inbox takes, bytes.
+/// Upper estimate of the size of an inbox line, in bytes.
 const LINE_BYTES: usize = 360;
-/// Lines of one answer.
+/// Maximum number of inbox lines per response.
 pub(crate) const LINES_MAX: usize = ANSWER_BYTES / LINE_BYTES;
 
-/// What to fetch. All heads are committed.
+/// A read from the projections. All heads in it are committed.
 pub(crate) enum Read {
     /// See [`wire::command::Query::History`].
     History {
         conversation: ConversationId,
         page: Page,
-        /// Who is shown what others added to the messages.
+        /// The user for whom annotations such as reactions are read, or `None` to omit them.
         reader: Option<UserId>,
         head_seq: u64,
         head_ver: u64,
@@ -55,10 +56,10 @@ pub(crate) enum Read {
         after_ver: u64,
         limit: u16,
         head_ver: u64,
-        /// Goes with changes of members.
+        /// The view to attach to membership changes.
         view: Option<Box<View>>,
     },
-    /// Fills heads and read cursors into the lines of an inbox.
+    /// Adds heads and read cursors to inbox lines.
     Heads { user: UserId, lines: Vec<InboxItem>, next: Option<ConversationId>, head_ver: u64 },
     /// See [`wire::command::Query::Recent`].
     Recent(Box<Recent>),
@@ -71,26 +72,26 @@ pub(crate) enum Read {
     },
 }
 
-/// Reads of one shard, bounded.
+/// Runs the reads of one shard, with bounded concurrency.
 #[derive(Clone)]
 pub(crate) struct Reads {
     pub(crate) pages: Pages,
     projected: Projected,
-    /// One permit a read that is under way or waits.
+    /// One permit per read that is running or waiting.
     admitted: Arc<Semaphore>,
 }
 
-/// Reads whatever rows a store has.
+/// Reads pages from a store, without waiting for the projections to catch up.
 #[derive(Clone)]
 pub(crate) struct Pages {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) shard_client: ShardClient,
-    /// One permit a read of the store.
+    /// One permit per running store read.
     pub(crate) reading: Arc<Semaphore>,
 }
 
 impl Reads {
-    /// For a shard whose projections are told by `projected`.
+    /// Creates the reader for a shard whose projection progress is tracked by `projected`.
     pub(crate) fn new(
         store: Arc<dyn Store>,
         projected: Projected,
@@ -101,8 +102,8 @@ impl Reads {
         Self { pages, projected, admitted: Arc::new(Semaphore::new(at_once * 16)) }
     }
 
-    /// Reads once everything before `committed` is projected, and answers. None when too many wait:
-    /// then it has answered already.
+    /// Returns a future that waits until all slots before `committed` are projected, then reads and
+    /// replies. If too many reads are waiting, replies with `overloaded` and returns `None`.
     pub(crate) fn fetch(
         &self,
         to: Arc<Outbox>,
@@ -111,7 +112,7 @@ impl Reads {
         committed: Slot,
     ) -> Option<impl Future<Output = ()> + Send + use<>> {
         let Ok(permit) = self.admitted.clone().try_acquire_owned() else {
-            let mut refusal = Refusal::new(ErrorCode::Overloaded, "too many reads at once");
+            let mut refusal = Refusal::new(ErrorCode::Overloaded, "too many concurrent reads");
             refusal.retry_after_ms = Some(200);
             to.reply(rid, Err(refusal));
             return None;
@@ -123,7 +124,7 @@ impl Reads {
                     let outcome = this.pages.read(read).await;
                     to.reply(rid, outcome);
                 }
-                // Closed only with the term; the stream is told of that.
+                // The term has ended, and the stream is notified separately.
                 Ok(Err(_)) => {}
                 Err(_) => to.reply(rid, Err(unavailable())),
             }
@@ -153,7 +154,7 @@ impl Pages {
             }
         };
         answer.map_err(|error| {
-            tracing::warn!(%error, "a read failed");
+            tracing::warn!(%error, "failed to read from the projections");
             unavailable()
         })
     }
@@ -177,7 +178,7 @@ impl Pages {
         };
         let (mut messages, mut notes) = tokio::try_join!(messages, notes)?;
         let cut = page.cut(&mut messages);
-        // A deleted message has lost them, and its thread.
+        // A deleted message has no annotations and no thread.
         notes.retain(|notes| !messages.iter().any(|change| is_deleted(change, notes.seq)));
         Ok(Answer::History { messages, head_seq, head_ver, has_more: has_more || cut, notes })
     }
@@ -213,26 +214,27 @@ fn is_deleted(change: &Change, seq: u64) -> bool {
 }
 
 fn unavailable() -> Refusal {
-    let mut refusal = Refusal::new(ErrorCode::HomeUnavailable, "the store cannot be read now");
+    let mut refusal =
+        Refusal::new(ErrorCode::HomeUnavailable, "the store is temporarily unavailable");
     refusal.retry_after_ms = Some(500);
     refusal
 }
 
-/// How many messages a page has at most.
+/// Returns the effective page size for a requested limit.
 pub(crate) fn page_limit(asked: u16) -> u16 {
     if asked == 0 { HISTORY_PAGE_DEFAULT } else { asked.min(HISTORY_PAGE_MAX) }
 }
 
-/// The seqs of a page of history.
+/// The range of seqs in a page of history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Page {
-    /// Inclusive.
+    /// The first seq, inclusive.
     from: u64,
-    /// Inclusive; less than `from` when the page is empty.
+    /// The last seq, inclusive. It is less than `from` if the page is empty.
     to: u64,
-    /// There is more in the direction of the page.
+    /// Whether there are more messages in the paging direction.
     has_more: bool,
-    /// The page goes on forwards.
+    /// Whether paging goes from older to newer messages.
     forwards: bool,
 }
 
@@ -253,12 +255,13 @@ impl Page {
         }
     }
 
-    /// The seq of its oldest message, if there is any.
+    /// Returns the seq of the oldest message, or `None` if the page is empty.
     pub(crate) fn first(self) -> Option<u64> {
         (self.from <= self.to).then_some(self.from)
     }
 
-    /// Whether these are its messages without a hole, apart from what was cut off.
+    /// Returns whether `messages` are the messages of this page without gaps, allowing for
+    /// truncation at the far end.
     pub(crate) fn is_dense(self, messages: &[Recorded]) -> bool {
         let seqs = messages.iter().filter_map(|change| Some(change.event.message()?.seq));
         if self.forwards {
@@ -268,8 +271,8 @@ impl Page {
         }
     }
 
-    /// Cuts off what does not fit into one answer, at the far end of the page. Returns whether it
-    /// did.
+    /// Truncates the far end of the page so that it fits into one response. Returns whether
+    /// anything was removed.
     fn cut(self, messages: &mut Vec<Recorded>) -> bool {
         let mut bytes = 0;
         let mut fits = |change: &Recorded| {
@@ -298,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_without_bounds_is_the_newest() {
+    fn a_page_without_bounds_contains_the_newest_messages() {
         assert_eq!(page(None, None, 25), (16, 25, true));
         assert_eq!(page(None, None, 10), (1, 10, false));
         assert_eq!(page(None, None, 3), (1, 3, false));
@@ -306,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_before_ends_there_and_one_after_starts_there() {
+    fn before_and_after_bound_the_page() {
         assert_eq!(page(Some(16), None, 25), (6, 15, true));
         assert_eq!(page(Some(5), None, 25), (1, 4, false));
         assert_eq!(page(Some(1), None, 25), (1, 0, false));

@@ -1,13 +1,13 @@
-//! What the regions of a zone have of shards that are served in another: single-region shards are
-//! replicated to them, and edges read there.
+//! Replicates single-region shards to the other regions of their zone, and serves reads from those
+//! replicas to edges.
 //!
-//! | module | what it does |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`follower`] | projects the logs of shards served elsewhere, and records how far |
-//! | [`replica`] | answers edges from the rows of this region |
-//! | [`watermark`] | the slot up to which every region of the zone has a shard |
-//! | [`failover`] | the decision that other regions serve the shards of a region, and its reversal |
-//! | [`salvage`] | offers the frames that a lost region still holds to the shard's owner |
+//! | [`follower`] | Projects the logs of shards served in other regions, and records its progress |
+//! | [`replica`] | Serves edge queries from this region's rows |
+//! | [`watermark`] | Tracks the slot up to which a shard is replicated to every region of the zone |
+//! | [`failover`] | Fails a region's shards over to other regions, and back |
+//! | [`salvage`] | Offers the frames that a lost region still holds to the shard's owner |
 
 pub(crate) mod failover;
 pub(crate) mod follower;

@@ -1,5 +1,5 @@
-//! What this core does for each shard: written by the shard's runner, read by the streams that
-//! arrive for it and by the status.
+//! The state of each shard on this core. The shard's runner writes it, and incoming streams and the
+//! status report read it.
 
 use std::collections::HashMap;
 
@@ -10,24 +10,24 @@ use wire::{NodeId, ShardId};
 use crate::input::TermHandle;
 use crate::limits::Limits;
 
-/// What this core does for one shard.
+/// The state of one shard on this core.
 #[derive(Clone, Debug)]
 pub(crate) enum ShardState {
-    /// It has not looked yet who should serve it.
+    /// The desired owner has not been determined yet.
     Starting,
-    /// Another should serve it: that one, as far as this core knows.
+    /// Another core should serve the shard. `owner` is that core, if known.
     Elsewhere {
         owner: Option<NodeId>,
     },
-    /// It should serve it and tries to.
+    /// This core should serve the shard and is claiming it.
     Claiming,
     Serving(TermHandle),
-    /// It serves nothing new and gives it to another.
+    /// This core accepts no new requests and is handing the shard over.
     HandingOver(TermHandle),
 }
 
 impl ShardState {
-    /// Who serves the shard, as far as the core `here` knows.
+    /// Returns the owner of the shard as known to the core `here`.
     pub(crate) fn owner(&self, here: &NodeId) -> Option<NodeId> {
         match self {
             Self::Starting | Self::Claiming => None,
@@ -36,7 +36,7 @@ impl ShardState {
         }
     }
 
-    /// The term that serves it here, if it is not over.
+    /// Returns the term that serves the shard on this core, unless it has ended.
     fn term(&self) -> Option<&TermHandle> {
         match self {
             Self::Serving(term) | Self::HandingOver(term) => {
@@ -46,7 +46,7 @@ impl ShardState {
         }
     }
 
-    /// The term begins to give the shard away.
+    /// Marks the shard as being handed over.
     pub(crate) fn hand_over(&mut self) {
         if let Self::Serving(term) = self {
             *self = Self::HandingOver(term.clone());
@@ -54,7 +54,8 @@ impl ShardState {
     }
 }
 
-/// Where a handoff of a shard goes. Holds one; a second one says nothing new.
+/// The handover queue of each shard. Its capacity is one, because a second request adds no
+/// information.
 pub(crate) type HandoffSenders = HashMap<ShardId, mpsc::Sender<NodeId>>;
 
 /// The state of every shard that this core may have to serve.
@@ -62,10 +63,10 @@ pub(crate) struct ShardTable {
     shards: HashMap<ShardId, watch::Receiver<ShardState>>,
 }
 
-/// Why a stream is sent away.
+/// The error for a stream to a shard that this core does not serve.
 #[derive(Debug)]
 pub(crate) struct NotOwner {
-    /// Who may know better.
+    /// The probable owner, if known.
     pub(crate) owner: Option<NodeId>,
 }
 
@@ -76,11 +77,11 @@ impl ShardTable {
         Self { shards: shards.into_iter().collect() }
     }
 
-    /// The term that serves the shard, waiting a bounded time while it is being claimed. Cancel
-    /// safe.
+    /// Returns the term that serves the shard, waiting for a bounded time while it is being
+    /// claimed. Cancel safe.
     ///
     /// # Errors
-    /// When it is not served here within the time that [`Limits`] gives.
+    /// Fails if this core does not serve the shard within the time set in [`Limits`].
     pub(crate) async fn term(
         &self,
         shard: &ShardId,
@@ -96,7 +97,7 @@ impl ShardTable {
                     return Ok(term.clone());
                 }
                 match &*state {
-                    // A term that is over: the runner is about to say what comes next.
+                    // If a term has just ended, the runner is about to publish the next state.
                     ShardState::Serving(_) | ShardState::HandingOver(_) | ShardState::Claiming => {
                         (limits.hold_while_claiming, None)
                     }

@@ -1,10 +1,9 @@
-//! The state of a core and its shards, as others see it.
-
-use std::sync::{Mutex, MutexGuard, PoisonError};
+//! The externally visible status of a core and its shards.
 
 use consumer::runner::LagObserver;
 use conversation::shard::Term;
 use limits::overload::Work;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use wire::{NodeId, ShardId, Slot};
 
@@ -12,43 +11,43 @@ use crate::shard_table::ShardState;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CoreStatus {
-    /// Whether it gives its shards away.
+    /// Whether the core is handing its shards over to other cores.
     pub draining: bool,
-    /// Tasks that have panicked, by name. With any the core is not healthy.
+    /// The names of tasks that have panicked. The core is unhealthy if there are any.
     pub panicked: Vec<&'static str>,
-    /// Every shard that it may have to serve.
+    /// Every shard that the core may have to serve.
     pub shards: Vec<ShardStatus>,
-    /// The single-region shards that it follows for its region.
+    /// The single-region shards that the core follows on behalf of its region.
     pub followers: Vec<FollowerStatus>,
 }
 
 impl CoreStatus {
-    /// The shards that it serves now.
+    /// Returns the shards that the core currently serves.
     pub fn serving(&self) -> impl Iterator<Item = &ShardStatus> {
         self.shards
             .iter()
             .filter(|shard| matches!(shard.stage, Stage::Serving | Stage::HandingOver))
     }
 
-    /// Whether every shard that it should serve is served.
+    /// Returns whether the core serves every shard that it should.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.shards.iter().all(|shard| !matches!(shard.stage, Stage::Starting | Stage::Claiming))
     }
 }
 
-/// What a core does for a shard.
+/// The ownership stage of a shard on a core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// It has not looked yet.
+    /// The desired owner has not been determined yet.
     Starting,
-    /// Nothing: another should serve it.
+    /// Another core should serve the shard.
     Elsewhere,
-    /// It should serve it and is on the way.
+    /// This core should serve the shard and is claiming it.
     Claiming,
-    /// It serves it.
+    /// This core serves the shard.
     Serving,
-    /// It serves nothing new and gives it to another.
+    /// This core accepts no new requests and is handing the shard over.
     HandingOver,
 }
 
@@ -64,60 +63,62 @@ impl ShardState {
     }
 }
 
-/// One shard on one core.
+/// The status of one shard on one core.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardStatus {
     pub shard: ShardId,
-    /// What this core does for it.
+    /// The ownership stage on this core.
     pub stage: Stage,
-    /// Who serves it, as far as this core knows.
+    /// The owner of the shard, as known to this core.
     pub owner: Option<NodeId>,
-    /// The last term in which this core served it; 0 if it never did.
+    /// The epoch of the last term in which this core served the shard, or 0 if it never did.
     pub epoch: u64,
-    /// Everything before this slot was committed when this core last served it.
+    /// All slots before this one were committed when this core last served the shard.
     pub committed: u64,
-    /// Everything before this slot was projected then.
+    /// All slots before this one were projected when this core last served the shard.
     pub projected: u64,
-    /// Conversations in memory.
+    /// The number of cached conversations.
     pub conversations: usize,
-    /// What they take there, an upper estimate, bytes.
+    /// Upper estimate of the memory that they use, in bytes.
     pub cached_bytes: usize,
-    /// Requests that wait for a conversation to be read.
+    /// The number of requests in the backlog and in the conversation queues.
     pub waiting: usize,
-    /// What this core leaves undone there, because requests wait too long.
+    /// The kinds of work that are being shed because the queueing delay is too high.
     pub shed: &'static [Work],
-    /// Lost regions whose frames are still to be salvaged, while this core serves it.
+    /// The number of forks from lost regions that are still to be salvaged, while this core serves
+    /// the shard.
     pub forks: usize,
-    /// The consumers of its log, as of the last term that this core served.
+    /// The consumers of the shard's log, as of the last term that this core served.
     pub consumers: Vec<ConsumerStatus>,
 }
 
-/// One consumer of one shard log.
+/// The status of one consumer of a shard log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerStatus {
     pub name: &'static str,
-    /// Committed frames whose work is not done.
+    /// The number of committed frames that the consumer has not finished.
     pub lag_frames: u64,
-    /// It has failed, and is tried again from its cursor.
+    /// Whether the consumer has failed and is being retried from its cursor.
     pub is_failing: bool,
 }
 
-/// How far a region that does not serve a single-region shard follows it.
+/// The replication progress of a single-region shard in a region that does not serve it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerStatus {
     pub shard: ShardId,
-    /// Everything before this slot is here and projected.
+    /// All slots before this one are replicated and projected in this region.
     pub next: u64,
-    /// Everything before this slot was acknowledged, as far as is known here.
+    /// All slots before this one are known in this region to be acknowledged.
     pub committed: u64,
-    /// When the last row taken was ordered, milliseconds since 1970; none since this core follows.
+    /// The timestamp of the last processed row, in milliseconds since the Unix epoch. `None` if
+    /// this core has not processed a row since it started following.
     pub last_ts_ms: Option<u64>,
-    /// This region serves it: there is nothing to follow.
+    /// Whether this region serves the shard, in which case there is nothing to follow.
     pub serves: bool,
 }
 
-/// Where the term of a shard writes how far it is. What this core does for the shard is read from
-/// its [`ShardState`].
+/// The shared status to which a shard's term reports its progress. The stage and the owner are read
+/// from the [`ShardState`].
 pub(crate) struct Progress {
     node: NodeId,
     state: watch::Receiver<ShardState>,
@@ -184,8 +185,7 @@ impl Progress {
     }
 
     fn lock(&self) -> MutexGuard<'_, ShardStatus> {
-        // Plain fields: a panic leaves them whole.
-        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+        self.status.lock()
     }
 }
 

@@ -1,5 +1,5 @@
-//! Cores on real mesh nodes over loopback, asked by a test edge that speaks frames: what they
-//! promise together, and what they promise when one of them dies.
+//! Integration tests for cores on real mesh nodes over loopback, driven by a test edge that sends
+//! raw frames. They cover the guarantees in normal operation and when a core crashes.
 #![allow(clippy::unwrap_used)]
 
 mod core {

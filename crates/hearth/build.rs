@@ -9,14 +9,14 @@ fn main() {
     println!("cargo::rustc-env=HEARTH_COMMIT={}", commit().unwrap_or("unknown".into()));
 }
 
-/// None outside a clone.
+/// Returns the abbreviated commit hash, or `None` outside a Git clone.
 fn commit() -> Option<String> {
     let git = |args: &[&str]| {
         let output = Command::new("git").args(args).output().ok()?;
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
     };
     let reflog = git(&["rev-parse", "--git-path", "logs/HEAD"])?;
-    // A file that is missing would count as changed at every build.
+    // Cargo treats a missing file as changed on every build.
     if Path::new(&reflog).exists() {
         println!("cargo::rerun-if-changed={reflog}");
     }

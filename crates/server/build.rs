@@ -1,13 +1,13 @@
-//! Lists the built files of the two web pages, for `src/pages.rs` to embed. They are committed, so
-//! this needs no node.
+//! Lists the built files of the two web apps for `src/pages.rs` to embed. The files are committed,
+//! so the build does not need Node.js.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 fn main() -> io::Result<()> {
-    let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo names the folder"));
+    let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     for (page, dist) in [("chat", "../../edge/web/dist"), ("console", "../admin/console/dist")] {
-        // The folder, because a new file must be noticed too.
+        // Watch the whole directory, so that new files are detected too.
         println!("cargo::rerun-if-changed={dist}");
         let is_built = Path::new(dist).join("index.html").exists();
         assert!(is_built, "{dist} has no index.html; run `npm ci && npm run build`");
@@ -26,7 +26,7 @@ fn list(dist: &Path, folder: &Path, rows: &mut Vec<String>) -> io::Result<()> {
         if path.is_dir() {
             list(dist, &path, rows)?;
         } else {
-            let name = path.strip_prefix(dist).expect("it was found there");
+            let name = path.strip_prefix(dist).expect("the file was found under `dist`");
             rows.push(format!("({name:?}, include_bytes!({path:?})),"));
         }
     }

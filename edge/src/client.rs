@@ -6,12 +6,13 @@ pub(crate) mod registry;
 mod send_queues;
 mod typing;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use auth::SignedBy;
 use conversation::delivery::SubscriberId;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use wire::client::close;
 use wire::command::Actor;
@@ -111,12 +112,12 @@ impl Session {
 
     /// Returns the user's privacy settings, once they are known.
     pub(crate) fn privacy_settings(&self) -> Option<Arc<PrivacySettings>> {
-        self.privacy_settings.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.privacy_settings.lock().clone()
     }
 
     /// Stores the privacy settings unless newer ones are already known.
     pub(crate) fn set_privacy_settings(&self, privacy_settings: PrivacySettings) {
-        let mut known = self.privacy_settings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.privacy_settings.lock();
         if known.as_ref().is_none_or(|known| known.privacy.since <= privacy_settings.privacy.since)
         {
             *known = Some(Arc::new(privacy_settings));
@@ -140,7 +141,7 @@ impl Session {
         renewal: F,
     ) -> impl Future<Output = ()> + use<F> {
         let (running, ended) = oneshot::channel();
-        let earlier = self.renewal.lock().unwrap_or_else(PoisonError::into_inner).replace(ended);
+        let earlier = self.renewal.lock().replace(ended);
         async move {
             if let Some(earlier) = earlier {
                 // The channel carries no value; it only signals by closing.
@@ -157,7 +158,7 @@ impl Session {
     }
 
     fn credential(&self) -> MutexGuard<'_, (u64, SignedBy)> {
-        self.credential.lock().unwrap_or_else(PoisonError::into_inner)
+        self.credential.lock()
     }
 
     /// Returns the session's ID among the subscribers of a conversation.
@@ -196,7 +197,7 @@ impl Session {
     }
 
     fn attached(&self) -> MutexGuard<'_, Option<Vec<ConversationId>>> {
-        self.attached.lock().unwrap_or_else(PoisonError::into_inner)
+        self.attached.lock()
     }
 
     /// Returns whether a typing signal should be forwarded. See [`Typing::should_forward`].
@@ -206,7 +207,7 @@ impl Session {
         active: bool,
         now_ms: u64,
     ) -> bool {
-        let mut typing = self.typing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut typing = self.typing.lock();
         typing.should_forward(conversation, active, now_ms)
     }
 
@@ -217,7 +218,7 @@ impl Session {
     }
 
     pub(crate) fn sent_receipts(&self) -> MutexGuard<'_, SentReceipts> {
-        self.sent_receipts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sent_receipts.lock()
     }
 
     /// Counts one pending request.

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use conversation::delivery::cursor::ChangeAt;
-use conversation::delivery::{Effect, Pause, Place, Progress, Rejoined, StartAt, Watched};
+use conversation::delivery::{ChangePosition, Effect, Pause, Progress, Rejoined, StartAt, Watched};
 use wire::command::{Answer, Delivery, Refusal};
 use wire::{ConversationId, Epoch, UserId};
 
@@ -136,7 +136,7 @@ impl Interest {
                 }
             }
             StartAt::Now { at_ver } => {
-                watched.ask_for(recipient(), at_ver);
+                watched.add_pending(recipient(), at_ver);
                 self.mark_dirty(conversation);
             }
         }
@@ -169,7 +169,7 @@ impl Interest {
             Ok(Answer::Watching { head_ver, head_seq, members, head_epoch, pair, head_ts_ms }) => {
                 // `members` is sorted, because it keeps the order of the request.
                 let is_member = |user: &UserId| members.binary_search(user).is_ok();
-                let head = Place { ver: head_ver, seq: head_seq };
+                let head = ChangePosition { ver: head_ver, seq: head_seq };
                 // Older owners omit the timestamp, so assume that the change is recent.
                 let ts_ms = head_ts_ms.unwrap_or(u64::MAX);
                 let at = ChangeAt { ver: head_ver, epoch: head_epoch.unwrap_or_default(), ts_ms };
@@ -281,7 +281,7 @@ impl Interest {
         session: &Session,
         conversation: &ConversationId,
         ver: u64,
-    ) -> Option<Place> {
+    ) -> Option<ChangePosition> {
         let entry = self.conversations.get_mut(conversation)?;
         let readd = entry.watched.remove(session.id(), ver);
         if readd.is_none() {

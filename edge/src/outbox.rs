@@ -12,11 +12,11 @@ pub(crate) mod lanes;
 pub(crate) mod memory;
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 use std::task::{Context, Poll, Waker};
 
 use conversation::delivery::Settling;
 use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
 use wire::ConversationId;
 use wire::client::request::SyncAfter;
 
@@ -284,8 +284,8 @@ impl Outbox {
         self.lock().closed
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, State> {
+        self.state.lock()
     }
 }
 

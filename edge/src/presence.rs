@@ -16,13 +16,14 @@ mod resume;
 mod watchers;
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conversation::presence::devices::{self, Told};
+use conversation::presence::devices::{self, PresenceUpdate};
 use conversation::presence::ended::EndedSessions;
 use conversation::presence::{Devices, Presence, Privacy, Subscription, TenantUser};
 use mesh::{Channel, Mesh};
+use parking_lot::{Mutex, MutexGuard};
 use tasks::Tasks;
 use tasks::clock::unix_ms;
 use tokio::sync::Notify;
@@ -51,7 +52,7 @@ struct State {
     watchers: Watchers,
     subscription: Subscription,
     /// Updates that have not been sent to the hub yet.
-    unsent: VecDeque<Told>,
+    unsent: VecDeque<PresenceUpdate>,
     /// Whether all local users have been sent on the current stream.
     has_sent_snapshot: bool,
     ended: EndedSessions,
@@ -96,7 +97,7 @@ impl Presences {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn now_ms(&self) -> u64 {
@@ -234,7 +235,7 @@ impl link::HubClient for Presences {
     fn begin_stream(&self) {
         let mut state = self.lock();
         state.subscription.begin_stream();
-        state.unsent = state.devices.told().collect();
+        state.unsent = state.devices.reported().collect();
         state.has_sent_snapshot = false;
     }
 
@@ -246,7 +247,7 @@ impl link::HubClient for Presences {
         let mut frames = Vec::new();
         if !state.unsent.is_empty() || !state.has_sent_snapshot {
             let is_all = !state.has_sent_snapshot;
-            frames.push(devices::tell(&mut state.unsent, is_all));
+            frames.push(devices::next_report_frame(&mut state.unsent, is_all));
             state.has_sent_snapshot |= state.unsent.is_empty();
         }
         frames.extend(state.subscription.frame());

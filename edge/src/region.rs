@@ -7,9 +7,10 @@
 mod sync;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-use region_cache::{EdgeRun, Regional, SessionEntry, SoftState, UserKey};
+use parking_lot::{Mutex, MutexGuard};
+use region_cache::{EdgeRun, RegionCache, SessionEntry, SoftState, UserKey};
 use topology::ServeDecision;
 use wire::command::Actor;
 use wire::{TenantId, ZoneId};
@@ -53,7 +54,7 @@ struct Unpublished {
 
 impl Zone {
     fn live_edges(&self) -> MutexGuard<'_, Arc<BTreeSet<EdgeRun>>> {
-        self.live_edges.lock().unwrap_or_else(PoisonError::into_inner)
+        self.live_edges.lock()
     }
 }
 
@@ -62,7 +63,7 @@ impl Region {
         env: &Arc<Env>,
         admission: &Arc<Admission>,
         sessions: &Arc<Registry>,
-        regional: &Regional,
+        regional: &RegionCache,
     ) -> Arc<Self> {
         let Env { node, world, .. } = &**env;
         let served = world.zones.iter().map(|zone| zone.id);
@@ -162,7 +163,7 @@ impl Region {
     }
 
     fn unpublished(&self) -> MutexGuard<'_, Unpublished> {
-        self.unpublished.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unpublished.lock()
     }
 }
 

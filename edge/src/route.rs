@@ -17,9 +17,10 @@ mod requests;
 mod signals;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use shard_client::OwnerView;
 use tokio::sync::{oneshot, watch};
 use wire::change::Home;
@@ -105,7 +106,7 @@ impl<F: Feed> Route<F> {
     }
 
     fn lock_shared(&self) -> RwLockReadGuard<'_, ()> {
-        self.move_lock.read().unwrap_or_else(PoisonError::into_inner)
+        self.move_lock.read()
     }
 
     fn link(self: &Arc<Self>, shard: &ShardId) -> Arc<Link<F>> {
@@ -120,8 +121,8 @@ impl<F: Feed> Route<F> {
         link
     }
 
-    fn links(&self) -> std::sync::MutexGuard<'_, HashMap<ShardId, Arc<Link<F>>>> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
+    fn links(&self) -> parking_lot::MutexGuard<'_, HashMap<ShardId, Arc<Link<F>>>> {
+        self.links.lock()
     }
 
     /// Runs `work` on the watches of a conversation's shard, under its lock. Not reentrant.
@@ -158,7 +159,7 @@ impl<F: Feed> Route<F> {
     /// Transfers a conversation to the link of its new home. Returns false if `home` is not newer
     /// than the known one.
     fn follow_move(self: &Arc<Self>, conversation: ConversationId, home: Home) -> bool {
-        let guard = self.move_lock.write().unwrap_or_else(PoisonError::into_inner);
+        let guard = self.move_lock.write();
         let old = self.link(&self.homes.shard_of(&conversation));
         if !self.homes.learn(&self.env.world, conversation, home) {
             return false;
@@ -276,7 +277,7 @@ impl<F: Feed> Route<F> {
             link.interest(|interest| interest.tick(now, linger));
         }
         if self.homes.len() > homes::KEPT_MAX {
-            let _guard = self.move_lock.write().unwrap_or_else(PoisonError::into_inner);
+            let _guard = self.move_lock.write();
             self.homes.evict_expired(|conversation, shard| {
                 self.link(shard).interest(|interest| interest.has(conversation))
             });

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use mesh::Mesh;
-use region_cache::Regional;
+use region_cache::RegionCache;
 use shard_client::OwnerView;
 use tasks::Tasks;
 use topology::World;
@@ -62,7 +62,7 @@ pub struct EdgeOptions {
     pub dev_login: Option<auth::DevIssuer>,
     /// The cache shared with the region's other edges. The edge keeps working while it is
     /// unavailable.
-    pub regional: Regional,
+    pub regional: RegionCache,
     /// The resource limits and timeouts.
     pub limits: Limits,
 }

@@ -1,8 +1,8 @@
-//! An edge over real sockets: a WebSocket or HTTP client on one side, a real mesh node on the other
-//! that answers as an owner does, with the production rules and without a store. The whole system
-//! is in the stories.
+//! Integration tests of an edge over real sockets. On one side is a WebSocket or HTTP client. On
+//! the other is a real mesh node that acts as the owner, using the production rules without a
+//! store. The end-to-end tests cover the whole system.
 
-#![allow(clippy::unwrap_used, reason = "a test that meets an error shall fail")]
+#![allow(clippy::unwrap_used, reason = "a test should fail on any error")]
 
 #[path = "edge/admission.rs"]
 mod admission;

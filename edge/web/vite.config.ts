@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { defineConfig, type Plugin } from "vite";
 
-/** Emits the service worker, with the names of all files of the build. */
+/** Emits the service worker with the list of all files in the build. */
 const serviceWorker: Plugin = {
   name: "service-worker",
   enforce: "post",
@@ -28,12 +28,13 @@ export default defineConfig({
   },
   server: { host: "127.0.0.1", proxy: edge ? { "/v1": { target: edge, ws: true } } : {} },
   build: {
-    // The first versions with `light-dark()` and popovers.
+    // The first browser versions that support `light-dark()` and popovers.
     target: ["chrome123", "firefox125", "safari17.5"],
     assetsInlineLimit: 0,
-    // The chunk that the lazy ones share loads beside the entry, not after it.
+    // The chunk shared by the lazy chunks is loaded in parallel with the entry.
     modulePreload: { polyfill: false },
-    // No hashes: the edge puts one digest into the path, so that branches do not conflict.
+    // File names have no hashes, so that branches do not conflict. The edge adds one digest to the
+    // path instead.
     rolldownOptions: {
       checks: { moduleLevelDirective: false },
       output: {

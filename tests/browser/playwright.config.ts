@@ -6,7 +6,7 @@ export default defineConfig({
   workers: 1,
   reporter: "list",
   forbidOnly: Boolean(process.env.HEARTH_CI),
-  // Deadlines for a loaded machine. No story asserts a time.
+  // The timeouts allow for a loaded machine. No test asserts a duration.
   timeout: 240_000,
   expect: { timeout: 30_000 },
   use: { launchOptions, screenshot: "only-on-failure" },

@@ -1,5 +1,5 @@
-// Bundles the SDK once for each entry of mutants.json, with one piece of its source replaced:
-// `mutate.js FOLDER`. The shipped code has no hooks for this.
+// `mutate.js FOLDER` bundles the SDK once per entry in mutants.json, each time with one piece of
+// its source replaced. The shipped code needs no hooks for this.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";

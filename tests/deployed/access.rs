@@ -1,5 +1,5 @@
-//! Whoever shows the store a wrong password or certificate, or asks for what it has not, is told
-//! which field to change.
+//! Tests that a wrong password, certificate or datacenter setting produces an error that identifies
+//! the field to change.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,7 @@ use test_cluster::{Access, Cluster};
 
 use crate::cql::session;
 
-/// `[store]` as it should be, a field a line.
+/// Returns a valid `[store]` section, with one field per line.
 fn store(cluster: &Cluster, access: &Access) -> String {
     let file = |name: &str| access.file(name).display().to_string();
     format!(
@@ -27,14 +27,14 @@ fn store(cluster: &Cluster, access: &Access) -> String {
     )
 }
 
-/// Without the lines of these fields, and with these lines.
+/// Returns `store` with the fields in `without` removed and the lines in `with` appended.
 fn changed(store: &str, without: &[&str], with: &str) -> String {
     let is_gone = |line: &str| without.iter().any(|field| line.starts_with(&format!("{field} =")));
     let kept = store.lines().filter(|line| !is_gone(line)).map(|line| format!("{line}\n"));
     kept.collect::<String>() + with
 }
 
-/// What `hearth admin schema VERB` says when it fails.
+/// Runs `hearth admin schema VERB`, which must fail, and returns its error output.
 fn refusal(dir: &Path, verb: &str, store: &str) -> String {
     let config = format!("node = \"eu-west/core/1\"\n[store]\n{store}");
     fs::write(dir.join("core.toml"), config).unwrap();
@@ -50,10 +50,10 @@ fn refusal(dir: &Path, verb: &str, store: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: cassandra"]
-async fn each_mistake_about_the_store_is_answered_with_the_field_to_change() {
-    let Some((cluster, _turn)) = Servers::whole().await else { return };
+async fn each_store_config_error_identifies_the_field_to_change() {
+    let Some((cluster, _turn)) = Servers::healthy().await else { return };
     let (Some(access), Some(plain)) = (&cluster.access, cluster.nodes[0].plain()) else {
-        test_cluster::skip("the servers of HEARTH_CQL may let anybody in");
+        test_cluster::skip("the servers in HEARTH_CQL may not require authentication");
         return;
     };
     let dir = tempfile::tempdir().unwrap();
@@ -73,20 +73,28 @@ async fn each_mistake_about_the_store_is_answered_with_the_field_to_change() {
         (
             &["password_file"][..],
             format!("password_file = {:?}\n", theirs("password")),
-            "[store] user, password_file: the cluster does not let \"hearth\" in",
+            "[store] user, password_file: the cluster rejected user \"hearth\"",
         ),
-        (&["user"], "user = \"nobody\"\n".to_owned(), "does not let \"nobody\" in"),
-        (&["user", "password_file"], String::new(), "lets nobody in without them"),
+        (&["user"], "user = \"nobody\"\n".to_owned(), "rejected user \"nobody\""),
+        (&["user", "password_file"], String::new(), "requires authentication"),
         (
             &["tls_ca"],
             format!("tls_ca = {:?}\n", theirs("ca.pem")),
-            "[store] tls_ca: the server's certificate is by none",
+            "[store] tls_ca: the server's certificate was not issued by any CA",
         ),
         (&[], "tls_name = \"store.example.org\"\n".to_owned(), "[store] tls_name: "),
-        (&tls[1..], String::new(), "[store] tls_cert, tls_key: the server wants a certificate"),
-        (&tls[1..], certificate, "[store] tls_cert, tls_key: the server wants a certificate"),
-        (&tls, String::new(), "[store] tls_ca: the server speaks only TLS"),
-        (&["contact_points"], plain, "[store] tls_ca: the server speaks no TLS"),
+        (
+            &tls[1..],
+            String::new(),
+            "[store] tls_cert, tls_key: the server requires a client certificate",
+        ),
+        (
+            &tls[1..],
+            certificate,
+            "[store] tls_cert, tls_key: the server requires a client certificate",
+        ),
+        (&tls, String::new(), "[store] tls_ca: the server requires TLS"),
+        (&["contact_points"], plain, "[store] tls_ca: the server does not support TLS"),
         (
             &["datacenters"],
             "datacenters = { eu-west = \"dc1\", us-east = \"dc9\", ap-south = \"dc3\" }\n"
@@ -96,7 +104,7 @@ async fn each_mistake_about_the_store_is_answered_with_the_field_to_change() {
         (
             &["copies"],
             "copies = 3\n".to_owned(),
-            "[store] copies = 3 is more than datacenter dc1 has servers (1): write copies = 1",
+            "[store] copies = 3 exceeds the number of servers in datacenter dc1 (1): set copies = 1",
         ),
     ] {
         let told = refusal(dir.path(), "apply", &changed(&good, without, &with));
@@ -108,11 +116,12 @@ async fn each_mistake_about_the_store_is_answered_with_the_field_to_change() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: cassandra"]
-async fn another_password_of_the_store_is_taken_while_cores_run() {
-    let Some(deployment) = Deployment::whole().await else { return };
-    let (Some(access), true) = (&deployment.cluster.access, deployment.cluster.nodes[0].is_ours())
+async fn cores_reload_a_changed_store_password_without_a_restart() {
+    let Some(deployment) = Deployment::healthy().await else { return };
+    let (Some(access), true) =
+        (&deployment.cluster.access, deployment.cluster.nodes[0].is_managed())
     else {
-        test_cluster::skip("the password of HEARTH_CQL is not ours to change");
+        test_cluster::skip("cannot change the password of the cluster in HEARTH_CQL");
         return;
     };
     let reload = async |admin: String| {
@@ -132,16 +141,16 @@ async fn another_password_of_the_store_is_taken_while_cores_run() {
     session(&deployment.cluster).await.query_unpaged(change, ()).await.unwrap();
     access.write("password", &next);
     for core in cores {
-        // Servers remember the old one for a moment.
+        // The servers cache the old password briefly.
         let taken = || async { (reload(core.admin()).await.0 == 200).then_some(()) };
-        eventually("the new password is taken", taken).await;
+        eventually("the new password to be accepted", taken).await;
     }
-    // Whoever has only the old one does not come back to a server that was away.
+    // A core that still used the old password could not reconnect to a restarted server.
     deployment.cluster.nodes[0].kill();
-    deployment.mend().await;
+    deployment.repair().await;
     for core in deployment.nodes_with(NodeRole::Core) {
         let reachable = "hearth_store_datacenter_reachable{datacenter=\"dc1\"} 1";
-        eventually("every core reaches it again", || async {
+        eventually("every core to reconnect", || async {
             core.metrics().await.contains(reachable).then_some(())
         })
         .await;

@@ -1,4 +1,4 @@
-//! The store over CQL, on a real cluster of three datacenters with one server each.
+//! Tests of the CQL store on a real cluster of three single-server datacenters.
 
 use std::future::Future;
 use std::path::Path;
@@ -24,23 +24,23 @@ use wire::{
     ZoneId,
 };
 
-/// Ends a hang; nothing here asserts a time.
+/// Guards against hangs. No test in this module asserts a duration.
 const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A test on the cluster. It has the cluster for itself, because some pause a server.
-fn story<F: Future<Output = ()>>(tell: impl FnOnce(Arc<Cluster>) -> F) {
+/// Runs a test with exclusive access to the cluster, because some tests pause a server.
+fn on_cluster<F: Future<Output = ()>>(body: impl FnOnce(Arc<Cluster>) -> F) {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
-        let Some((cluster, _turn)) = Servers::whole().await else { return };
+        let Some((cluster, _turn)) = Servers::healthy().await else { return };
         let begun = Instant::now();
-        tell(cluster).await;
-        eprintln!("told in {} ms", begun.elapsed().as_millis());
+        body(cluster).await;
+        eprintln!("finished in {} ms", begun.elapsed().as_millis());
     });
     runtime.shutdown_timeout(Duration::from_secs(5));
 }
 
-/// A world of its own in the cluster: keyspaces that nobody else uses.
+/// Returns options for a separate set of keyspaces, whose names start with `prefix`.
 fn options(cluster: &Cluster, region: RegionId, prefix: &str) -> ScyllaOptions {
     let contact_points = cluster.nodes.iter().map(|node| node.address.to_string()).collect();
     let datacenters = REGIONS
@@ -57,7 +57,7 @@ fn options(cluster: &Cluster, region: RegionId, prefix: &str) -> ScyllaOptions {
     }
 }
 
-/// As an operator has it who knows the password.
+/// Opens a raw CQL session with the cluster's credentials.
 pub(crate) async fn session(cluster: &Cluster) -> Session {
     let mut builder = SessionBuilder::new().known_node_addr(cluster.nodes[0].address);
     if let Some(access) = &cluster.access {
@@ -67,7 +67,7 @@ pub(crate) async fn session(cluster: &Cluster) -> Session {
     builder.build().await.unwrap()
 }
 
-/// What the cluster demands.
+/// Converts the cluster's credentials to the store's format.
 pub(crate) fn access(cluster: &Cluster) -> Access {
     let Some(access) = &cluster.access else { return Access::default() };
     let login = Login { user: access.user(), password: access.text("password") };
@@ -76,10 +76,10 @@ pub(crate) fn access(cluster: &Cluster) -> Access {
     Access { login: Some(login), tls: Some(tls) }
 }
 
-/// What the first zone is founded with.
+/// The founding parameters of the first zone.
 const FOUNDING: &str = "regions 1 2 3, shards 4";
 
-/// The three regions' handles.
+/// Store handles for the three regions.
 struct World {
     cluster: Arc<Cluster>,
     prefix: String,
@@ -90,8 +90,10 @@ struct World {
 
 impl World {
     async fn new(cluster: Arc<Cluster>) -> Self {
-        // A server of ours takes a second for a table, so all tests share them. Each has its shards.
-        let prefix = if cluster.nodes[0].is_ours() { "shared_".to_owned() } else { fresh_prefix() };
+        // The local servers take a second to create a table, so all tests share the tables and use
+        // different shards.
+        let prefix =
+            if cluster.nodes[0].is_managed() { "shared_".to_owned() } else { fresh_prefix() };
         let (mut connections, mut stores) = (Vec::new(), Vec::new());
         for region in REGIONS {
             let connection = Scylla::connect(options(&cluster, region, &prefix)).await.unwrap();
@@ -109,9 +111,9 @@ impl World {
         &self.stores[usize::from(region) - 1]
     }
 
-    /// The keyspaces go, so that a cluster which runs on does not fill up.
+    /// Drops the keyspaces, so that a long-running cluster does not fill up.
     async fn end(self) {
-        if self.cluster.nodes[0].is_ours() {
+        if self.cluster.nodes[0].is_managed() {
             return;
         }
         for zone in conformance::zones().iter().map(|(zone, _)| zone.0) {
@@ -129,8 +131,9 @@ impl Subject for World {
         Arc::clone(self.handle(region.0))
     }
 
-    /// Looks into every file of the node: commit log, tables, hints, log. A cluster of `HEARTH_CQL`
-    /// keeps its files to itself; there the tables of the node's datacenter are read instead.
+    /// Searches all files of the region's node: commit log, tables, hints and log. The files of a
+    /// cluster in `HEARTH_CQL` are not accessible, so in that case this reads the tables of the
+    /// node's datacenter.
     async fn holds(&self, region: RegionId, needle: &[u8]) -> bool {
         let node = &self.cluster.nodes[usize::from(region.0) - 1];
         match node.folder() {
@@ -166,7 +169,7 @@ impl World {
                 );
                 let tables = read(tables).await.unwrap().into_rows_result().unwrap();
                 for table in tables.rows::<(String,)>().unwrap() {
-                    // A datacenter without a copy of the keyspace refuses to read it.
+                    // A datacenter that has no replica of the keyspace rejects the read.
                     let Ok(found) =
                         read(format!("SELECT * FROM {keyspace}.{}", table.unwrap().0)).await
                     else {
@@ -194,8 +197,8 @@ impl World {
 fn finds(folder: &Path, needle: &[u8]) -> bool {
     std::fs::read_dir(folder).into_iter().flatten().flatten().any(|entry| {
         let path = entry.path();
-        // A file may go away while it is looked at: compacted into another that is looked at too,
-        // or in the next round.
+        // A file may disappear during the search. It was then compacted into another file, which
+        // this search or the next one covers.
         if path.is_dir() {
             finds(&path, needle)
         } else {
@@ -215,7 +218,7 @@ fn contains(hay: &[u8], needle: &[u8]) -> bool {
     false
 }
 
-/// The conformance suite has those from 0 on.
+/// Returns a shard numbered from 10,000, because the conformance suite uses the shards from 0.
 fn shard(durability: Durability, home: u16, n: u16) -> ShardId {
     ShardId { zone: ZoneId(1), home: RegionId(home), durability, n: 10_000 + n }
 }
@@ -230,8 +233,8 @@ fn node(region: u16) -> NodeId {
 
 #[test]
 #[ignore = "ci: cassandra"]
-fn the_store_over_cql_keeps_the_contract() {
-    story(|cluster| async {
+fn the_cql_store_passes_the_conformance_suite() {
+    on_cluster(|cluster| async {
         let world = World::new(cluster).await;
         conformance::suite(&world).await;
         world.end().await;
@@ -240,8 +243,8 @@ fn the_store_over_cql_keeps_the_contract() {
 
 #[test]
 #[ignore = "ci: cassandra"]
-fn of_two_claimers_who_race_one_wins_and_both_know_it() {
-    story(|cluster| async {
+fn exactly_one_of_two_racing_claims_wins_and_both_learn_the_result() {
+    on_cluster(|cluster| async {
         let world = World::new(cluster).await;
         let shard = shard(Durability::MultiRegion, 1, 1);
         for epoch in 0..12u64 {
@@ -267,7 +270,7 @@ fn of_two_claimers_who_race_one_wins_and_both_know_it() {
 #[test]
 #[ignore = "ci: cassandra"]
 fn a_late_write_with_a_lower_stamp_changes_nothing() {
-    story(|cluster| async {
+    on_cluster(|cluster| async {
         let world = World::new(cluster).await;
         let store = world.handle(1);
         for durability in [Durability::MultiRegion, Durability::Region] {
@@ -283,7 +286,8 @@ fn a_late_write_with_a_lower_stamp_changes_nothing() {
             store.project(shard, vec![StampedRow::new(&head(5, 3), at(3, 1))]).await.unwrap();
             store.write_fence(shard, Epoch(3)).await.unwrap();
             store.write_mark(shard, &Mark::Committed, at(3, 1)).await.unwrap();
-            // Late writes of a replaced owner: later by every clock, higher slots, an older term.
+            // Late writes from a replaced owner have later wall-clock times and higher slots, but
+            // an older epoch.
             let late = world.handle(2);
             late.project(shard, vec![StampedRow::new(&head(900, 2), at(2, 1 << 39))])
                 .await
@@ -296,7 +300,7 @@ fn a_late_write_with_a_lower_stamp_changes_nothing() {
                 assert_eq!(store.fence(shard).await, Ok(Epoch(3)));
                 assert_eq!(store.mark(shard, &Mark::Committed).await, Ok(Some(at(3, 1))));
             }
-            // All regions agree on one of two rows with the same stamp.
+            // If two rows have the same stamp, all regions pick the same one.
             store.project(shard, vec![StampedRow::new(&head(7, 4), at(4, 1))]).await.unwrap();
             late.project(shard, vec![StampedRow::new(&head(6, 4), at(4, 1))]).await.unwrap();
             for region in 1..=3 {
@@ -312,11 +316,11 @@ fn a_late_write_with_a_lower_stamp_changes_nothing() {
 
 #[test]
 #[ignore = "ci: cassandra"]
-fn with_one_datacenter_paused_multi_region_goes_on_and_its_own_region_class_says_that_it_cannot() {
-    story(|cluster| async move {
+fn a_paused_datacenter_fails_its_single_region_shards_but_not_multi_region_shards() {
+    on_cluster(|cluster| async move {
         let world = World::new(Arc::clone(&cluster)).await;
-        if !cluster.nodes[1].is_ours() {
-            test_cluster::skip("the servers of HEARTH_CQL are not ours to pause");
+        if !cluster.nodes[1].is_managed() {
+            test_cluster::skip("cannot pause the servers in HEARTH_CQL");
             return;
         }
         let wide = shard(Durability::MultiRegion, 2, 3);
@@ -326,8 +330,8 @@ fn with_one_datacenter_paused_multi_region_goes_on_and_its_own_region_class_says
         for slot in 0..40 {
             let store = world.handle(slot as u16 % 3 + 1);
             let begun = Instant::now();
-            // An outcome may be unknown while the driver finds out; the identical frame goes to the
-            // identical slot.
+            // Until the driver detects the pause, the outcome of an append may be unknown. Retry
+            // with the same frame and slot.
             loop {
                 match store.append(wide, at(1, slot), Bytes::from(format!("frame {slot}"))).await {
                     Ok(()) => break acknowledged.push(slot),
@@ -369,8 +373,8 @@ fn with_one_datacenter_paused_multi_region_goes_on_and_its_own_region_class_says
             .map(|&slot| LogRow { at: at(1, slot), frame: Bytes::from(format!("frame {slot}")) })
             .collect();
         assert_eq!(rows, want);
-        // The write to the paused datacenter may or may not have happened. Repeated, it is there
-        // once.
+        // The write to the paused datacenter may or may not have been applied. After a retry, it
+        // exists exactly once.
         loop {
             match world
                 .handle(1)
@@ -387,7 +391,7 @@ fn with_one_datacenter_paused_multi_region_goes_on_and_its_own_region_class_says
     });
 }
 
-/// A node that stands still, and goes on also when the test fails.
+/// Pauses a node, and resumes it on drop, even if the test fails.
 struct Paused<'a>(&'a test_cluster::cassandra::Node);
 
 impl<'a> Paused<'a> {
@@ -405,15 +409,17 @@ impl Drop for Paused<'_> {
 
 #[test]
 #[ignore = "ci: cassandra"]
-fn the_schema_is_applied_once_and_a_wrong_replication_is_found_with_its_cure() {
-    story(|cluster| async {
+fn applying_the_schema_is_idempotent_and_wrong_settings_are_reported_with_a_fix() {
+    on_cluster(|cluster| async {
         let world = World::new(cluster).await;
         let schema = world.connections[1].schema();
         assert_eq!(schema.check().await.unwrap(), vec![]);
-        assert_eq!(schema.plan().await.unwrap(), vec![], "nothing is left to do");
+        assert_eq!(schema.plan().await.unwrap(), vec![], "the schema is already up to date");
         assert_eq!(schema.apply().await.unwrap(), vec![]);
         let keyspace = format!("{}z_2", world.prefix);
-        let [first, _, third] = &world.cluster.nodes[..] else { panic!("three datacenters") };
+        let [first, _, third] = &world.cluster.nodes[..] else {
+            panic!("expected three datacenters")
+        };
         let replicate = async |copies: String| {
             let altered = format!(
                 "ALTER KEYSPACE {keyspace} WITH replication = {{'class': 'NetworkTopologyStrategy', {copies}}}"
@@ -426,11 +432,11 @@ fn the_schema_is_applied_once_and_a_wrong_replication_is_found_with_its_cure() {
         world.session.query_unpaged(slow, ()).await.unwrap();
         let wrong = schema.check().await.unwrap();
         assert_eq!(wrong.len(), 2, "{wrong:?}");
-        let cure = |about: &str| &wrong.iter().find(|it| it.what.contains(about)).unwrap().cure;
-        assert!(!cure(&keyspace).contains("ALTER"), "no cure gives up a copy: {wrong:?}");
+        let hint = |about: &str| &wrong.iter().find(|it| it.what.contains(about)).unwrap().hint;
+        assert!(!hint(&keyspace).contains("ALTER"), "a fix must never drop a replica: {wrong:?}");
         replicate(format!("'{}': 1", first.datacenter)).await;
-        world.session.query_unpaged(cure("shard_log").as_str(), ()).await.unwrap();
-        assert_eq!(schema.check().await.unwrap(), vec![], "the cures are cures");
+        world.session.query_unpaged(hint("shard_log").as_str(), ()).await.unwrap();
+        assert_eq!(schema.check().await.unwrap(), vec![], "the fixes resolve the issues");
         let other = ScyllaOptions {
             founding: vec![(ZoneId(1), "regions 1 2 3, shards 8".to_owned())],
             log_kept: vec![(ZoneId(1), Duration::from_secs(7 * 24 * 60 * 60))],
@@ -450,8 +456,8 @@ fn the_schema_is_applied_once_and_a_wrong_replication_is_found_with_its_cure() {
 
 #[test]
 #[ignore = "ci: cassandra"]
-fn a_zone_without_its_schema_cannot_be_opened_and_says_so() {
-    story(|cluster| async move {
+fn opening_a_zone_without_its_schema_fails_with_a_clear_error() {
+    on_cluster(|cluster| async move {
         let connection =
             Scylla::connect(options(&cluster, RegionId(1), &fresh_prefix())).await.unwrap();
         let Err(error) = connection.store().await else { panic!("opened") };

@@ -1,4 +1,4 @@
-//! The disk of one server of the store runs full, and has room again.
+//! Tests that fill the disk of one store server and then free it again.
 
 use std::fs;
 use std::path::PathBuf;
@@ -14,28 +14,31 @@ use test_cluster::cassandra::Node as Server;
 use wire::{TenantId, UserId};
 
 const MIB: usize = 1024 * 1024;
-/// What it has beyond its files of now.
-const ROOM_MIB: usize = 96;
-/// A send that was begun before it was known waits for the deadline of its edge.
-const MINUTES: Duration = Duration::from_secs(180);
+/// Free space on the small file system, in addition to the server's existing files.
+const FREE_MIB: usize = 96;
+/// Long enough for a send that started before the outage was detected, which waits for the edge's
+/// deadline.
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// A server whose whole folder lies on a small file system. Dropped, it is as before.
-struct Cramped<'a> {
+/// A server whose directory has been moved to a small file system. Dropping it moves the directory
+/// back.
+struct SmallDiskServer<'a> {
     server: &'a Server,
     folder: PathBuf,
-    /// Its files, while they are moved.
+    /// Temporary location of the server's files while they are moved.
     aside: PathBuf,
 }
 
-impl<'a> Cramped<'a> {
-    /// Starts it again there. None: it cannot be mounted here; a line says so.
+impl<'a> SmallDiskServer<'a> {
+    /// Restarts the server on a small file system. Returns `None` and reports a skipped test if
+    /// mounting fails.
     fn new(server: &'a Server) -> Option<Self> {
-        let folder = server.folder().expect("it is ours").to_owned();
+        let folder = server.folder().expect("it is owned by this process").to_owned();
         let this = Self { server, aside: folder.with_extension("aside"), folder };
         server.kill();
         let used = run("du", &["-sm", this.folder.to_str().unwrap()]).unwrap();
         let used: usize = used.split_whitespace().next().unwrap().parse().unwrap();
-        let size = format!("size={}m", used + ROOM_MIB);
+        let size = format!("size={}m", used + FREE_MIB);
         fs::rename(&this.folder, &this.aside).unwrap();
         fs::create_dir(&this.folder).unwrap();
         let folder = this.folder.to_str().unwrap();
@@ -46,7 +49,7 @@ impl<'a> Cramped<'a> {
         } else {
             fs::remove_dir(&this.folder).unwrap();
             fs::rename(&this.aside, &this.folder).unwrap();
-            test_cluster::skip("a small file system can be mounted by root alone");
+            test_cluster::skip("mounting a tmpfs requires root");
         }
         server.start();
         mounted.then_some(this)
@@ -54,10 +57,11 @@ impl<'a> Cramped<'a> {
 
     fn copy(&self, from: &std::path::Path, to: &std::path::Path) {
         let from = from.join(".");
-        run("cp", &["-a", from.to_str().unwrap(), to.to_str().unwrap()]).expect("it has room");
+        run("cp", &["-a", from.to_str().unwrap(), to.to_str().unwrap()])
+            .expect("failed to copy the server's files");
     }
 
-    /// Takes all that is left. The server frees some of it again: to be repeated.
+    /// Fills all remaining space. Call it repeatedly, because the server frees some space again.
     fn fill(&self) {
         let mut ballast =
             fs::OpenOptions::new().create(true).append(true).open(self.ballast()).unwrap();
@@ -71,7 +75,7 @@ impl<'a> Cramped<'a> {
     }
 }
 
-impl Drop for Cramped<'_> {
+impl Drop for SmallDiskServer<'_> {
     fn drop(&mut self) {
         let _ = fs::remove_file(self.ballast());
         if self.server.pid().is_some() {
@@ -86,7 +90,7 @@ impl Drop for Cramped<'_> {
     }
 }
 
-/// What a command says when it succeeds.
+/// Runs a command, and returns its output if it succeeds.
 fn run(program: &str, args: &[&str]) -> Option<String> {
     let output = Command::new(program).args(args).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
@@ -94,15 +98,15 @@ fn run(program: &str, args: &[&str]) -> Option<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cassandra"]
-async fn a_full_disk_of_a_server_stops_what_needs_it_and_nothing_else_until_there_is_room() {
-    let Some(deployment) = Deployment::whole().await else { return };
+async fn a_full_server_disk_stops_only_the_writes_that_need_it_until_space_is_freed() {
+    let Some(deployment) = Deployment::healthy().await else { return };
     let server = &deployment.cluster.nodes[0];
-    if !server.is_ours() {
-        test_cluster::skip("the disks of HEARTH_CQL are not ours to fill");
+    if !server.is_managed() {
+        test_cluster::skip("cannot fill the disks of the servers in HEARTH_CQL");
         return;
     }
-    let Some(disk) = Cramped::new(server) else { return };
-    deployment.mend().await;
+    let Some(disk) = SmallDiskServer::new(server) else { return };
+    deployment.repair().await;
     let issuer = DevIssuer::load(&deployment.dir().join("keys")).unwrap();
     let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap();
     let (tenant, ann) = (TenantId::new("demo").unwrap(), UserId::new("ann").unwrap());
@@ -124,7 +128,8 @@ async fn a_full_disk_of_a_server_stops_what_needs_it_and_nothing_else_until_ther
     disk.fill();
     let full = Instant::now();
     let refusal = async {
-        // A new message each time: one that is stored is acknowledged again, whatever the disk.
+        // Use a new message each time, because a retry of a stored message is acknowledged even if
+        // the disk is full.
         for n in 0.. {
             let name = format!("beside-{n}");
             let answer = send(&name).await;
@@ -134,9 +139,9 @@ async fn a_full_disk_of_a_server_stops_what_needs_it_and_nothing_else_until_ther
             }
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
-        unreachable!("it goes on for ever")
+        unreachable!("the loop never ends")
     };
-    // A write that finds what the server has freed meanwhile would end the outage.
+    // Keep the disk full. A write into space that the server has freed would end the outage.
     let keep_full = async {
         loop {
             disk.fill();
@@ -145,10 +150,10 @@ async fn a_full_disk_of_a_server_stops_what_needs_it_and_nothing_else_until_ther
     };
     let (name, refused) = tokio::select! {
         refused = refusal => refused,
-        () = keep_full => unreachable!("it goes on for ever"),
-        () = tokio::time::sleep(MINUTES) => panic!("nobody refuses with the reason"),
+        () = keep_full => unreachable!("the loop never ends"),
+        () = tokio::time::sleep(REJECTION_TIMEOUT) => panic!("no send was rejected with the expected reason"),
     };
-    println!("refused {:.1?} after the disk was full: {}", full.elapsed(), refused.body);
+    println!("rejected {:.1?} after the disk filled up: {}", full.elapsed(), refused.body);
     assert_eq!((refused.status, refused.code()), (503, "home_unavailable"));
     let filled = Instant::now();
     for room in &load.rooms {
@@ -156,7 +161,7 @@ async fn a_full_disk_of_a_server_stops_what_needs_it_and_nothing_else_until_ther
     }
     let status = core.status().await.unwrap();
     assert!(status["ready"] == false, "{}", status["reasons"]);
-    println!("its cores say: {}", status["reasons"]);
+    println!("the core reports: {}", status["reasons"]);
     let warned = |begin: &str| {
         let is = |line: &Value| {
             line["level"] == "WARN"
@@ -164,14 +169,14 @@ async fn a_full_disk_of_a_server_stops_what_needs_it_and_nothing_else_until_ther
         };
         core.logged_since(mark).iter().any(is)
     };
-    assert!(warned("the store does not answer"));
+    assert!(warned("the store is unavailable"));
     let gauge = "hearth_store_answers{kind=\"zone global, region\"} 0";
     assert!(core.metrics().await.contains(gauge));
 
-    // There is room again, and its operator starts it again.
+    // Free the space and restart the server, as an operator would.
     drop(disk);
-    deployment.mend().await;
-    eventually("the same message", || async {
+    deployment.repair().await;
+    eventually("the retried message to be accepted", || async {
         let answer = send(&name).await;
         [200, 201].contains(&answer.status).then_some(())
     })

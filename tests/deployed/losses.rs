@@ -1,22 +1,22 @@
-//! Those who live say what is lost: a region, a datacenter of the store, the redundancy that went
-//! with it.
+//! Checks that the surviving nodes report the loss of a region, of a store datacenter, and of
+//! redundancy.
 
 use hearth_stories::deployment::{Deployment, Node, NodeRole};
 use hearth_stories::{eventually, http};
 use serde_json::Value;
 
-/// Each of these of the node's gauges has this value.
+/// Waits until each of the node's `gauges` has `value`.
 async fn until(node: &Node, gauges: &[&str], value: u8) {
-    eventually(&format!("{gauges:?} of {} are {value}", node.name), || async {
+    eventually(&format!("{gauges:?} of {} to be {value}", node.name), || async {
         let metrics = node.metrics().await;
         gauges.iter().all(|gauge| metrics.contains(&format!("\n{gauge} {value}\n"))).then_some(())
     })
     .await;
 }
 
-/// The node's console answers this path with something that is `wanted`.
+/// Waits until the response of the node's console for `path` satisfies `wanted`.
 async fn console_shows(node: &Node, path: &str, wanted: impl Fn(&Value) -> bool) {
-    eventually(&format!("{path} of {} shows the mesh as it is", node.name), || async {
+    eventually(&format!("{path} of {} to show the current state", node.name), || async {
         let answer = http::request("GET", &node.admin(), path, None, "").await.ok()?;
         wanted(&answer.body).then_some(())
     })
@@ -27,8 +27,8 @@ fn entries(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-/// The nodes of the first region are in this state, all others serve, and so does every multi-region
-/// shard.
+/// Returns whether the first region's nodes are in the state `first_region`, while all other nodes
+/// and all multi-region shards are serving.
 fn is_mesh_with(first_region: &str, mesh: &Value) -> bool {
     let state = |node: &Value| if node["region"] == "eu-west" { first_region } else { "serving" };
     let is_served = |shard: &Value| shard["class"] == "region" || shard["stage"] == "serving";
@@ -43,22 +43,22 @@ const STORE: [&str; 2] = [
     "hearth_store_redundant{zone=\"global\",durability=\"multi-region\"}",
 ];
 
-/// The nodes that see how the first region is lost with its datacenter.
+/// The nodes that observe the loss of the first region and its datacenter.
 pub(crate) struct Survivors<'a> {
     nodes: Vec<&'a Node>,
     marks: Vec<u64>,
 }
 
 impl<'a> Survivors<'a> {
-    /// While everything is there.
+    /// Captures the initial state. Must be called while the deployment is healthy.
     pub(crate) async fn of(deployment: &'a Deployment) -> Self {
         let nodes: Vec<&Node> = deployment.nodes.iter().filter(|node| node.region != 1).collect();
         let survivors = Self { marks: nodes.iter().map(|node| node.log_mark()).collect(), nodes };
-        survivors.say(1).await;
+        survivors.until_gauges(1).await;
         survivors
     }
 
-    async fn say(&self, value: u8) {
+    async fn until_gauges(&self, value: u8) {
         for node in &self.nodes {
             until(node, &REGION, value).await;
         }
@@ -71,9 +71,9 @@ impl<'a> Survivors<'a> {
         self.nodes.iter().filter(|node| node.role == NodeRole::Core)
     }
 
-    /// Every metric, every console and every status.
-    pub(crate) async fn tell_the_loss(&self) {
-        self.say(0).await;
+    /// Asserts that all metrics, consoles and status endpoints report the loss.
+    pub(crate) async fn assert_loss_reported(&self) {
+        self.until_gauges(0).await;
         for node in &self.nodes {
             console_shows(node, "/v1/mesh", |mesh| is_mesh_with("silent", mesh)).await;
             let of_a_peer = |it: &Value| it["kind"] == "region.lost" && it["node"] != *node.name;
@@ -90,9 +90,10 @@ impl<'a> Survivors<'a> {
         }
     }
 
-    /// Every metric; and every log has a warning for each loss, and one for each return.
-    pub(crate) async fn tell_the_return(&self) {
-        self.say(1).await;
+    /// Asserts that all metrics report the recovery, and that every log has one warning per loss
+    /// and one per recovery.
+    pub(crate) async fn assert_recovery_reported(&self) {
+        self.until_gauges(1).await;
         console_shows(self.nodes[0], "/v1/mesh", |mesh| is_mesh_with("serving", mesh)).await;
         for (node, mark) in self.nodes.iter().zip(&self.marks) {
             let logged = node.logged_since(*mark);

@@ -1,11 +1,11 @@
-//! A real deployment: nine processes and three Cassandra datacenters, of which some die, stand
-//! still, or cannot reach each other, while people talk. In every story nothing that was
-//! acknowledged may be lost, doubled or reordered, as seen live in every region and in every
-//! region's history.
+//! Fault tests on a real deployment of nine processes and three Cassandra datacenters. Nodes and
+//! servers are killed, paused or partitioned under load. Every test checks that no acknowledged
+//! message is lost, duplicated or reordered, both in the live events and in the history of every
+//! region.
 
 use std::time::{Duration, Instant};
 
-use hearth_stories::deployment::{Deployment, Node, NodeRole, REGIONS, Whole, world};
+use hearth_stories::deployment::{Deployment, DeploymentGuard, Node, NodeRole, REGIONS, world};
 use hearth_stories::load::{Load, Pace};
 use hearth_stories::soak::{self, Until};
 use hearth_stories::{HANG_TIMEOUT, eventually, eventually_within};
@@ -16,16 +16,16 @@ use wire::version::Feature;
 
 use crate::losses::Survivors;
 
-/// By then a region has followed what it missed, also on a busy machine.
+/// Maximum time for a region to replicate the changes it missed, even on a busy machine.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(180);
 
 fn ids<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
     nodes.into_iter().map(Node::id).collect()
 }
 
-/// The pause that writers saw in each group, and how each group's shard came to its next owner, if
-/// it did.
-fn tell(
+/// Prints how long the writers of each group were stalled, and the takeover of the group's shard if
+/// there was one.
+fn print_pauses(
     what: &str,
     deployment: &Deployment,
     load: &Load,
@@ -41,18 +41,18 @@ fn tell(
                 "{what}: the group of {home} paused for {pause:.2?}; its shard: {takeover}"
             ),
             None => {
-                println!("{what}: the group of {home} paused for {pause:.2?}; its shard stayed")
+                println!("{what}: the group of {home} paused for {pause:.2?}; no takeover")
             }
         }
     }
 }
 
-/// A deployment over servers of the store that may be killed and paused. None, said why, over those
-/// of somebody else.
-async fn with_servers_of_ours() -> Option<Whole> {
-    let deployment = Deployment::whole().await?;
-    if !deployment.cluster.nodes[0].is_ours() {
-        test_cluster::skip("the servers of HEARTH_CQL are not ours to kill or pause");
+/// Returns a deployment whose store servers may be killed and paused. Returns `None` and reports a
+/// skipped test on an external cluster.
+async fn with_managed_servers() -> Option<DeploymentGuard> {
+    let deployment = Deployment::healthy().await?;
+    if !deployment.cluster.nodes[0].is_managed() {
+        test_cluster::skip("cannot kill or pause the servers in HEARTH_CQL");
         return None;
     }
     Some(deployment)
@@ -64,11 +64,12 @@ async fn until_all_acked(load: &Load, since: Instant) {
     }
 }
 
-/// Waits until every group has had enough messages acknowledged during the fault to outlast a lease.
-async fn until_acked_under_it(load: &Load, since: Instant) {
+/// Waits until every group has had enough messages acknowledged during the fault to show that it
+/// lasted longer than a lease.
+async fn until_acked_during_fault(load: &Load, since: Instant) {
     let messages = if Pace::is_saturating() { 150 } else { 70 };
     for room in &load.rooms {
-        eventually("messages acknowledged under the fault", || async {
+        eventually("messages acknowledged during the fault", || async {
             (load.acked_since(room.home, since) >= messages).then_some(())
         })
         .await;
@@ -77,26 +78,26 @@ async fn until_acked_under_it(load: &Load, since: Instant) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: cassandra"]
-async fn the_owner_of_a_shard_is_killed() {
-    let Some(deployment) = Deployment::whole().await else { return };
+async fn killing_the_owner_of_a_shard_loses_no_messages() {
+    let Some(deployment) = Deployment::healthy().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
     let owner = deployment.owner(&load.rooms[0].shard()).await;
     let trace = deployment.trace();
     owner.kill();
     let killed = Instant::now();
     until_all_acked(&load, killed).await;
-    tell("an owner was killed", &deployment, &load, killed, &trace, &[owner.id()]);
+    print_pauses("an owner was killed", &deployment, &load, killed, &trace, &[owner.id()]);
     let next = deployment.owner(&load.rooms[0].shard()).await;
-    assert_eq!(next.region, owner.region, "the region lives, so the shard stays in it");
+    assert_eq!(next.region, owner.region, "the shard stays in its region while the region is up");
     owner.start();
-    deployment.until_whole().await;
+    deployment.until_healthy().await;
     load.end().await.must_be_clean();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cassandra"]
-async fn all_cores_of_a_region_are_killed() {
-    let Some(deployment) = Deployment::whole().await else { return };
+async fn killing_all_cores_of_a_region_loses_no_messages() {
+    let Some(deployment) = Deployment::healthy().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
     let cores: Vec<&Node> =
         deployment.nodes_of(1).filter(|node| node.role == NodeRole::Core).collect();
@@ -104,7 +105,7 @@ async fn all_cores_of_a_region_are_killed() {
     cores.iter().for_each(|core| core.kill());
     let killed = Instant::now();
     until_all_acked(&load, killed).await;
-    tell(
+    print_pauses(
         "a region's cores were killed",
         &deployment,
         &load,
@@ -112,16 +113,20 @@ async fn all_cores_of_a_region_are_killed() {
         &trace,
         &ids(cores.iter().copied()),
     );
-    assert_eq!(deployment.owner(&load.rooms[0].shard()).await.region, 2, "its first successor");
+    assert_eq!(
+        deployment.owner(&load.rooms[0].shard()).await.region,
+        2,
+        "the first successor region takes over"
+    );
     cores.iter().for_each(|core| core.start());
-    deployment.until_whole().await;
+    deployment.until_healthy().await;
     load.end().await.must_be_clean();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: cassandra"]
-async fn a_region_is_killed_with_its_datacenter_and_every_node_that_lives_says_so() {
-    let Some(deployment) = with_servers_of_ours().await else { return };
+async fn every_surviving_node_reports_the_loss_of_a_region_and_its_datacenter() {
+    let Some(deployment) = with_managed_servers().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
     let survivors = Survivors::of(&deployment).await;
     let dead = ids(deployment.nodes_of(1));
@@ -130,28 +135,30 @@ async fn a_region_is_killed_with_its_datacenter_and_every_node_that_lives_says_s
     deployment.cluster.nodes[0].kill();
     let killed = Instant::now();
     until_all_acked(&load, killed).await;
-    tell("a region was killed", &deployment, &load, killed, &trace, &dead);
-    survivors.tell_the_loss().await;
-    deployment.mend().await;
-    survivors.tell_the_return().await;
+    print_pauses("a region was killed", &deployment, &load, killed, &trace, &dead);
+    survivors.assert_loss_reported().await;
+    deployment.repair().await;
+    survivors.assert_recovery_reported().await;
     load.end().await.must_be_clean();
 }
 
-/// Single-region durability: only what the lost home alone had is missing. It comes back, marked.
+/// With single-region durability, only the messages that the lost region had not yet replicated go
+/// missing. They are restored later, marked as recovered.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: cassandra"]
-async fn a_killed_region_is_failed_over_by_an_operator_and_what_it_alone_had_comes_back() {
-    let Some(deployment) = with_servers_of_ours().await else { return };
+async fn an_operator_fails_over_a_killed_region_and_its_unreplicated_messages_are_recovered() {
+    let Some(deployment) = with_managed_servers().await else { return };
     let load =
         Load::start(&deployment, Pace { durability: Durability::Region, ..Pace::default() }).await;
     let shard = load.rooms[0].shard();
-    let apart = deployment.hosts.are_apart();
+    let apart = deployment.hosts.can_partition();
     if apart {
-        // From here on nothing leaves the region, not even from the kernel after its process died.
+        // From here on no data leaves the region, not even from kernel buffers after a process has
+        // died.
         [2, 3].iter().for_each(|other| deployment.hosts.cut(1, *other, Network::Store));
         let cut = Instant::now();
         let alone = || async { (load.acked_since(1, cut) >= 10).then_some(()) };
-        eventually("acknowledgements of what the region alone has", alone).await;
+        eventually("acks of unreplicated messages", alone).await;
     }
     let trace = deployment.trace();
     deployment.nodes_of(1).for_each(Node::kill);
@@ -165,13 +172,14 @@ async fn a_killed_region_is_failed_over_by_an_operator_and_what_it_alone_had_com
             .find(|outlook| outlook["shard"] == shard)
             .unwrap_or_else(|| panic!("{told}"))
     };
-    // Ordered before anybody knows that the region is lost, and refused when they do.
+    // The command is issued before the loss is detected, and is rejected once it has been detected.
     let (told, done) = deployment.order(core, &["region", "failover", REGIONS[0]]).await;
     assert!(!done && told["decided"] == false, "{told}");
     let reported = outlook(&told);
     assert_eq!(deployment.owners(&shard).await.len(), 0, "nothing is decided");
     println!(
-        "a region with a single-region shard was killed; {:.2?} later its operator is told: {reported}",
+        "a region with a single-region shard was killed; reported to the operator {:.2?} \
+         later: {reported}",
         killed.elapsed()
     );
     let decides = Instant::now();
@@ -185,7 +193,7 @@ async fn a_killed_region_is_failed_over_by_an_operator_and_what_it_alone_had_com
         load.pause(1, killed),
         decides - killed
     );
-    tell(
+    print_pauses(
         "a region was failed over",
         &deployment,
         &load,
@@ -198,8 +206,8 @@ async fn a_killed_region_is_failed_over_by_an_operator_and_what_it_alone_had_com
     deployment.until_salvaged().await;
     println!("salvaged {:.2?} after the region came back", revived.elapsed());
     let back = Instant::now();
-    // A server that has just started may stall for seconds. The order fails then, and an operator
-    // gives it again; every later story needs the region back.
+    // A freshly started server may stall for seconds, which makes the command fail. Retry as an
+    // operator would, because all later tests need this region.
     eventually_within(HANG_TIMEOUT * 2, "the failback", || async {
         let (told, done) = deployment.order(core, &["region", "failback", REGIONS[0]]).await;
         println!("failback: {told}");
@@ -209,32 +217,33 @@ async fn a_killed_region_is_failed_over_by_an_operator_and_what_it_alone_had_com
     println!("failed back in {:.2?}", back.elapsed());
     until_all_acked(&load, back).await;
     println!("its writers paused for {:.2?}", load.pause(1, back));
-    deployment.until_whole().await;
+    deployment.until_healthy().await;
     let outcome = load.end().await;
     outcome.must_be_clean();
     let number = |field: &str| reported[field].as_u64();
     let frames_min = usize::try_from(number("missing_frames_min").unwrap()).unwrap();
     assert!(
         outcome.recovered >= frames_min,
-        "{} of at least {frames_min} came back",
+        "recovered {} messages, expected at least {frames_min}",
         outcome.recovered
     );
     if apart {
-        let first = outcome.missing_since_ms.expect("something was missing");
-        let since = number("since_ms").expect("something had come over");
+        let first = outcome.missing_since_ms.expect("some messages were missing");
+        let since = number("since_ms").expect("some messages had been replicated");
         assert!(
             first >= since,
-            "what was ordered at {first} is missing, and not only since {since}"
+            "a message sequenced at {first} is missing, but the loss was reported to start \
+             at {since}"
         );
     }
 }
 
-/// Single-region durability: a move waits until every region has it, so none begins while one is
-/// lost.
+/// With single-region durability, a move waits until every region has replicated it, so no move can
+/// start while a region is down.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cassandra"]
-async fn a_single_region_conversation_moves_and_stays_where_it_is_while_a_region_is_lost() {
-    let Some(deployment) = with_servers_of_ours().await else { return };
+async fn a_single_region_conversation_can_move_but_not_while_a_region_is_down() {
+    let Some(deployment) = with_managed_servers().await else { return };
     let load =
         Load::start(&deployment, Pace { durability: Durability::Region, ..Pace::default() }).await;
     let moving = load.rooms[0].conversation.to_string();
@@ -245,8 +254,9 @@ async fn a_single_region_conversation_moves_and_stays_where_it_is_while_a_region
     let lags = |told: &Value| told.as_str().is_some_and(|why| why.contains("not every region"));
     let moves = async |to: &str| {
         let since = Instant::now();
-        // Earlier stories leave followers behind. The refusal then says to wait.
-        let told = eventually_within(CATCH_UP_TIMEOUT, "every region follows", || async {
+        // Followers may still lag because of earlier tests. The move is then rejected with a
+        // request to wait.
+        let told = eventually_within(CATCH_UP_TIMEOUT, "every region to catch up", || async {
             let (told, is_done) = order(to).await;
             assert!(is_done || lags(&told), "{told}");
             is_done.then_some(told)
@@ -267,25 +277,27 @@ async fn a_single_region_conversation_moves_and_stays_where_it_is_while_a_region
     let killed = Instant::now();
     let (told, is_done) = order(REGIONS[1]).await;
     assert!(!is_done && lags(&told), "{told}");
-    println!("refused after {:.2?}: {told}", killed.elapsed());
-    // People write on at its home, although the region of its birth is lost.
+    println!("rejected after {:.2?}: {told}", killed.elapsed());
+    // Writes continue at the current home, although the region where the conversation was created
+    // is down.
     load.until_acked(1, Instant::now()).await;
-    deployment.mend().await;
+    deployment.repair().await;
     let mended = Instant::now();
     let accepted = || async { order(REGIONS[0]).await.1.then_some(()) };
-    eventually_within(CATCH_UP_TIMEOUT, "the region follows again", accepted).await;
-    println!("moved back {:.2?} after all was whole, mostly catching up", mended.elapsed());
+    eventually_within(CATCH_UP_TIMEOUT, "the region to catch up again", accepted).await;
+    println!("moved back {:.2?} after recovery, mostly spent catching up", mended.elapsed());
     until_all_acked(&load, Instant::now()).await;
     load.end().await.must_be_clean();
 }
 
-/// `fence = "lease"`: owners of multi-region shards acknowledge without a read of the fence.
+/// With `fence = "lease"`, owners of multi-region shards acknowledge without reading the fence.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cassandra"]
-async fn owners_that_acknowledge_by_timed_leases_are_killed_and_paused() {
-    let Some(deployment) = Deployment::whole().await else { return };
+async fn killing_and_pausing_owners_with_timed_leases_loses_no_messages() {
+    let Some(deployment) = Deployment::healthy().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
-    // One core of each region after the other: so all shards are handed over between the modes.
+    // Restart one core per region at a time, so that every shard is handed over between the two
+    // modes.
     let restart_cores = async || {
         let cores = || deployment.nodes_with(NodeRole::Core);
         for n in 1..=cores().map(|core| core.n).max().unwrap_or_default() {
@@ -293,7 +305,7 @@ async fn owners_that_acknowledge_by_timed_leases_are_killed_and_paused() {
                 core.end();
                 core.start();
             }
-            deployment.until_whole().await;
+            deployment.until_healthy().await;
         }
     };
     deployment.set_world(&world().replacen("# fence = \"read\"", "fence = \"lease\"", 1));
@@ -305,18 +317,32 @@ async fn owners_that_acknowledge_by_timed_leases_are_killed_and_paused() {
     killed.kill();
     let since = Instant::now();
     until_all_acked(&load, since).await;
-    tell("an owner by a timed lease was killed", &deployment, &load, since, &trace, &[killed.id()]);
+    print_pauses(
+        "an owner with a timed lease was killed",
+        &deployment,
+        &load,
+        since,
+        &trace,
+        &[killed.id()],
+    );
     killed.start();
-    deployment.until_whole().await;
+    deployment.until_healthy().await;
     let paused = deployment.owner(&shard).await;
     let trace = deployment.trace();
     paused.pause();
     let since = Instant::now();
     until_all_acked(&load, since).await;
-    tell("an owner by a timed lease was paused", &deployment, &load, since, &trace, &[paused.id()]);
+    print_pauses(
+        "an owner with a timed lease was paused",
+        &deployment,
+        &load,
+        since,
+        &trace,
+        &[paused.id()],
+    );
     paused.wake();
-    eventually("the zombie says what it is", || async {
-        deployment.knew_itself_a_zombie(&trace, paused, &shard).then_some(())
+    eventually("the former owner to log that it was fenced", || async {
+        deployment.has_logged_fencing(&trace, paused, &shard).then_some(())
     })
     .await;
     deployment.set_world(&world());
@@ -326,8 +352,8 @@ async fn owners_that_acknowledge_by_timed_leases_are_killed_and_paused() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cassandra"]
-async fn an_owner_that_was_paused_wakes_as_a_zombie_and_acknowledges_nothing() {
-    let Some(deployment) = Deployment::whole().await else { return };
+async fn a_paused_owner_is_fenced_when_it_resumes_and_acknowledges_nothing() {
+    let Some(deployment) = Deployment::healthy().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
     let shard = load.rooms[0].shard();
     let owner = deployment.owner(&shard).await;
@@ -335,29 +361,29 @@ async fn an_owner_that_was_paused_wakes_as_a_zombie_and_acknowledges_nothing() {
     owner.pause();
     let paused = Instant::now();
     until_all_acked(&load, paused).await;
-    tell("an owner was paused", &deployment, &load, paused, &trace, &[owner.id()]);
+    print_pauses("an owner was paused", &deployment, &load, paused, &trace, &[owner.id()]);
     owner.wake();
-    eventually("the zombie says what it is", || async {
-        deployment.knew_itself_a_zombie(&trace, owner, &shard).then_some(())
+    eventually("the former owner to log that it was fenced", || async {
+        deployment.has_logged_fencing(&trace, owner, &shard).then_some(())
     })
     .await;
-    deployment.until_whole().await;
+    deployment.until_healthy().await;
     load.end().await.must_be_clean();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cassandra"]
-async fn a_server_of_the_store_stands_still() {
-    let Some(deployment) = with_servers_of_ours().await else { return };
+async fn pausing_a_store_server_loses_no_messages() {
+    let Some(deployment) = with_managed_servers().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
-    // One that is the own of a home, and one that is not.
+    // Pause a server that is local to a home region, and then one that is not.
     for server in [&deployment.cluster.nodes[0], &deployment.cluster.nodes[1]] {
         let trace = deployment.trace();
         server.pause();
         let paused = Instant::now();
         until_all_acked(&load, paused).await;
-        until_acked_under_it(&load, paused).await;
-        tell(
+        until_acked_during_fault(&load, paused).await;
+        print_pauses(
             &format!("the server {} was paused", server.datacenter),
             &deployment,
             &load,
@@ -366,45 +392,52 @@ async fn a_server_of_the_store_stands_still() {
             &[],
         );
         server.wake();
-        deployment.until_whole().await;
+        deployment.until_healthy().await;
     }
     load.end().await.must_be_clean();
 }
 
-/// Cut between two of the three regions: the third sees both.
+/// Partitions two of the three regions from each other. The third region still reaches both.
 async fn cut_between_two_regions(network: Network) {
-    let Some(deployment) = Deployment::whole().await else { return };
-    if !deployment.hosts.are_apart() {
+    let Some(deployment) = Deployment::healthy().await else { return };
+    if !deployment.hosts.can_partition() {
         return;
     }
     let load = Load::start(&deployment, Pace::default()).await;
     let trace = deployment.trace();
     deployment.hosts.cut(1, 2, network);
     let cut = Instant::now();
-    until_acked_under_it(&load, cut).await;
-    tell(&format!("{network:?} cut between two regions"), &deployment, &load, cut, &trace, &[]);
+    until_acked_during_fault(&load, cut).await;
+    print_pauses(
+        &format!("{network:?} cut between two regions"),
+        &deployment,
+        &load,
+        cut,
+        &trace,
+        &[],
+    );
     deployment.hosts.heal(1, 2, network);
-    deployment.until_whole().await;
+    deployment.until_healthy().await;
     load.end().await.must_be_clean();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cassandra"]
-async fn the_mesh_is_cut_between_two_regions_and_the_store_is_not() {
+async fn a_mesh_partition_between_two_regions_loses_no_messages() {
     cut_between_two_regions(Network::Mesh).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cassandra"]
-async fn the_store_is_cut_between_two_regions_and_the_mesh_is_not() {
+async fn a_store_partition_between_two_regions_loses_no_messages() {
     cut_between_two_regions(Network::Store).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cassandra"]
-async fn a_region_is_cut_off_and_comes_back() {
-    let Some(deployment) = Deployment::whole().await else { return };
-    if !deployment.hosts.are_apart() {
+async fn isolating_and_reconnecting_a_region_loses_no_messages() {
+    let Some(deployment) = Deployment::healthy().await else { return };
+    if !deployment.hosts.can_partition() {
         return;
     }
     let load = Load::start(&deployment, Pace::default()).await;
@@ -415,15 +448,22 @@ async fn a_region_is_cut_off_and_comes_back() {
     }
     let cut = Instant::now();
     until_all_acked(&load, cut).await;
-    tell("a region was cut off", &deployment, &load, cut, &trace, &ids(deployment.nodes_of(1)));
-    deployment.mend().await;
+    print_pauses(
+        "a region was cut off",
+        &deployment,
+        &load,
+        cut,
+        &trace,
+        &ids(deployment.nodes_of(1)),
+    );
+    deployment.repair().await;
     load.end().await.must_be_clean();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cassandra"]
-async fn everything_is_killed_at_once_and_starts_again() {
-    let Some(deployment) = Deployment::whole().await else { return };
+async fn killing_and_restarting_all_processes_at_once_loses_no_messages() {
+    let Some(deployment) = Deployment::healthy().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
     let trace = deployment.trace();
     deployment.nodes.iter().for_each(Node::kill);
@@ -431,27 +471,35 @@ async fn everything_is_killed_at_once_and_starts_again() {
         .cluster
         .nodes
         .iter()
-        .filter(|server| server.is_ours())
+        .filter(|server| server.is_managed())
         .for_each(|server| server.kill());
     let killed = Instant::now();
     let before = load.acked();
-    deployment.mend().await;
+    deployment.repair().await;
     until_all_acked(&load, Instant::now()).await;
-    tell("everything was killed", &deployment, &load, killed, &trace, &ids(&deployment.nodes));
-    assert!(before > 0, "something was acknowledged before");
+    print_pauses(
+        "everything was killed",
+        &deployment,
+        &load,
+        killed,
+        &trace,
+        &ids(&deployment.nodes),
+    );
+    assert!(before > 0, "some messages were acknowledged before the kill");
     load.end().await.must_be_clean();
 }
 
-/// The nodes of before lack every feature; each restart upgrades one.
+/// The nodes start with all features withheld, to simulate an old version. Each restart upgrades
+/// one node.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: cassandra"]
-async fn all_nodes_are_upgraded_in_order_one_by_one() {
-    let Some(deployment) = Deployment::whole().await else { return };
+async fn a_rolling_upgrade_of_all_nodes_loses_no_messages() {
+    let Some(deployment) = Deployment::healthy().await else { return };
     for node in &deployment.nodes {
         node.kill();
         node.withhold(&Feature::ALL);
     }
-    deployment.mend().await;
+    deployment.repair().await;
     let load = Load::start(&deployment, Pace::default()).await;
     let core = deployment.owner(&load.rooms[0].shard()).await;
     let moving = load.rooms[0].conversation.to_string();
@@ -463,13 +511,13 @@ async fn all_nodes_are_upgraded_in_order_one_by_one() {
         let why = told.as_str().unwrap_or_default();
         assert!(
             !is_done && why.contains("lacks the feature \"moves\""),
-            "it moves while a node knows no moves: {told}"
+            "the move must be rejected until every node supports moves: {told}"
         );
         let since = Instant::now();
         node.end();
         node.withhold(&[]);
         node.start();
-        deployment.until_whole().await;
+        deployment.until_healthy().await;
         until_all_acked(&load, Instant::now()).await;
         let pause =
             load.rooms.iter().map(|room| load.pause(room.home, since)).max().unwrap_or_default();
@@ -479,16 +527,19 @@ async fn all_nodes_are_upgraded_in_order_one_by_one() {
     println!("all nodes were upgraded: the longest pause of a writer was {longest:.2?}");
     let (told, is_done) =
         deployment.order(core, &["conversation", "move", &moving, "--to", to]).await;
-    assert!(is_done && told["region"] == to, "nobody is left who knows no moves: {told}");
+    assert!(
+        is_done && told["region"] == to,
+        "the move must succeed once every node supports moves: {told}"
+    );
     until_all_acked(&load, Instant::now()).await;
     load.end().await.must_be_clean();
 }
 
-/// A taste of `cargo run -p hearth-stories --bin soak`.
+/// A short version of `cargo run -p hearth-stories --bin soak`.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cassandra"]
-async fn faults_drawn_from_a_seed_lose_nothing() {
-    let Some(deployment) = Deployment::whole().await else { return };
+async fn random_faults_from_a_seed_lose_no_messages() {
+    let Some(deployment) = Deployment::healthy().await else { return };
     let seed = hearth_stories::seed();
     println!("seed {seed}: cargo run -p hearth-stories --bin soak -- --seed {seed}");
     let (done, outcome) = soak::run(&deployment, seed, Until::Faults(8)).await;

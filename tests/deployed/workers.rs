@@ -1,5 +1,6 @@
-//! Two workers and an export beside a deployment whose cores run no service. The service is
-//! moderation, because its work shows in the history: it deletes what breaks a rule.
+//! Runs two workers and an export on a deployment whose cores run no services. The workers run
+//! moderation, because its effect is visible in the history: it deletes messages that violate a
+//! rule.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +12,7 @@ use hearth_stories::{eventually, eventually_within, http};
 use serde_json::{Value, json};
 use wire::{ConversationId, TenantId, UserId};
 
-/// A new consumer first reads all that the other stories have written.
+/// A new consumer first has to read everything that earlier tests have written.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(180);
 
 struct Admin {
@@ -37,7 +38,7 @@ impl Admin {
         eventually(path, ask).await.body
     }
 
-    /// A group in one of these shards.
+    /// Creates a group in one of `shards`.
     async fn group_in(&self, shards: &BTreeSet<String>) -> ConversationId {
         eventually("a group in one of the shards", || async {
             let home = REGIONS[rand::random_range(0..REGIONS.len())];
@@ -70,8 +71,8 @@ async fn leases(worker: &Node) -> BTreeSet<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cassandra"]
-async fn two_workers_share_the_shards_and_one_goes_on_when_the_other_is_killed() {
-    let Some(deployment) = Deployment::whole().await else { return };
+async fn two_workers_share_the_shards_and_one_takes_over_when_the_other_is_killed() {
+    let Some(deployment) = Deployment::healthy().await else { return };
     let workers = deployment.workers(2, "[moderation]\n");
     let [first, second] = &workers.nodes;
     let shares = eventually("half of the shards at each worker", || async {
@@ -81,7 +82,10 @@ async fn two_workers_share_the_shards_and_one_goes_on_when_the_other_is_killed()
     })
     .await;
     let all = &shares[0] | &shares[1];
-    assert!(all.iter().all(|shard| shard.starts_with("z1-")), "none of zone eu: {all:?}");
+    assert!(
+        all.iter().all(|shard| shard.starts_with("z1-")),
+        "no shard of zone eu may be leased: {all:?}"
+    );
 
     let ada = Admin::of(&deployment);
     let rule =
@@ -95,8 +99,10 @@ async fn two_workers_share_the_shards_and_one_goes_on_when_the_other_is_killed()
     }
     first.kill();
     ada.sees_spam_deleted(groups[0], "one-is-dead").await;
-    eventually("all shards at the other", || async { (leases(second).await == all).then_some(()) })
-        .await;
+    eventually("the surviving worker to lease all shards", || async {
+        (leases(second).await == all).then_some(())
+    })
+    .await;
     second.end();
 
     let export = |zone| {

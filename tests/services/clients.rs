@@ -1,4 +1,4 @@
-//! The services as `hearth chat` and the Rust SDK use them.
+//! Tests the services through `hearth chat` and the Rust SDK.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -22,7 +22,7 @@ fn sdk(mesh: &Mesh, token: &str) -> Http {
     Http::new(&Options::new(Arc::new(net::OsNet), edges, client::fixed_token(token.trim().into())))
 }
 
-/// Enters these lines in a folder, and gives the output.
+/// Runs `hearth chat` in `folder` with `lines` as its input, and returns its output.
 fn chat(mesh: &Mesh, folder: &Path, (user, group): (&str, ConversationId), lines: &str) -> String {
     let mut chat =
         mesh.command(&["chat", "--plain", "-r", "eu-west", "-u", user, &group.to_string()]);
@@ -70,24 +70,25 @@ async fn the_terminal_and_the_sdk_reach_every_service() {
     let report = ann.open_reports(None).await.unwrap().reports.remove(0);
     assert_eq!(report.message.unwrap().body, "🔥 the lantern is lit");
     ann.resolve_report(&report.report_id, &ReportAction::DeleteMessage).await.unwrap();
-    registrations_come_and_go(&ann, group).await;
+    registrations_are_created_and_deleted(&ann, group).await;
     a_mention_rings(&mesh, group).await;
 }
 
-async fn registrations_come_and_go(admin: &Http, group: ConversationId) {
-    const NOBODY: &str = "http://127.0.0.1:1/";
+async fn registrations_are_created_and_deleted(admin: &Http, group: ConversationId) {
+    const UNREACHABLE_URL: &str = "http://127.0.0.1:1/";
     admin.delete_hook(group, &admin.hooks(group).await.unwrap()[0].hook_id).await.unwrap();
     assert!(admin.hooks(group).await.unwrap().is_empty());
 
-    let id = admin.subscribe(NOBODY, &["reaction"], Some(group)).await.unwrap().subscription_id;
+    let id =
+        admin.subscribe(UNREACHABLE_URL, &["reaction"], Some(group)).await.unwrap().subscription_id;
     assert_eq!(admin.subscriptions().await.unwrap()[0].subscription_id, id);
     assert!(!admin.test_subscription(&id).await.unwrap().delivered);
     admin.unsubscribe(&id).await.unwrap();
     admin.delete_bot(&admin.create_bot("Echo").await.unwrap().user_id).await.unwrap();
 
-    // Any point of the curve will do.
+    // Any point on the curve is a valid key.
     let keys = WebPushKeys { p256dh: admin.vapid_key().await.unwrap(), auth: "A".repeat(22) };
-    let subscription = WebPushSubscription { endpoint: NOBODY.into(), keys };
+    let subscription = WebPushSubscription { endpoint: UNREACHABLE_URL.into(), keys };
     admin.register_push("desk", &PushAddress::WebPush { subscription }).await.unwrap();
     admin.unregister_push("desk").await.unwrap();
 }
@@ -100,7 +101,8 @@ async fn a_mention_rings(mesh: &Mesh, group: ConversationId) {
     terminal.until("●").await;
     assert!(!terminal.output().contains('\x07'));
     let (edge, token) = (mesh.edge("eu-west"), mesh.token("ann"));
-    // A message from before the chat has read its inbox is history, and rings no bell.
+    // A message sent before the chat has loaded its inbox counts as history, and does not ring the
+    // bell.
     eventually_within(DEADLINE, "the bell", || async {
         let id = rand::random::<u64>().to_string();
         let mention = json!({"conversation_id": group, "client_msg_id": id, "body": "up!", "mentions": ["bob"]});

@@ -1,4 +1,4 @@
-//! `hearth export` beside a local mesh: to a file, a real Kafka and a real NATS.
+//! Tests `hearth export` from a local mesh to a file, a real Kafka and a real NATS server.
 
 #[path = "export/brokers.rs"]
 mod brokers;
@@ -18,10 +18,10 @@ use serde_json::{Value, json};
 
 use self::brokers::{Brokers, Process};
 
-/// A JVM starts slowly beside other tests.
+/// A JVM starts slowly while other tests are running.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// Ann at one edge, and the names of the messages that she has sent.
+/// The user Ann at one edge, with the ids of the messages sent so far.
 struct Ann {
     edge: String,
     token: String,
@@ -33,9 +33,9 @@ impl Ann {
         Self { edge: mesh.edge(region), token: mesh.token_of(tenant, "ann"), sent: BTreeSet::new() }
     }
 
-    /// Asks again while the home is away.
+    /// Sends a request, and retries while the home region is unavailable.
     async fn ask(&self, method: &str, path: &str, body: Value) -> Value {
-        // With line breaks, which `meta` keeps.
+        // Pretty-print the JSON, because `meta` preserves its line breaks.
         let body = if body.is_null() { String::new() } else { format!("{body:#}") };
         let answer = eventually(path, || async {
             let asked = http::request(method, &self.edge, path, Some(&self.token), body.clone());
@@ -60,7 +60,8 @@ impl Ann {
         }
     }
 
-    /// The records, if all her messages are among them. None may come before an earlier `ver`.
+    /// Returns `records` if they include all of Ann's messages. Asserts that no record precedes one
+    /// with a lower `ver`.
     fn finds_all(&self, records: Vec<Value>) -> Option<Vec<Value>> {
         let mut heads = BTreeMap::new();
         for record in &records {
@@ -76,7 +77,7 @@ impl Ann {
     async fn until_in_file(&self, file: &Path) -> Vec<Value> {
         eventually("all messages in the file", || async {
             let text = fs::read_to_string(file).ok().filter(|text| text.ends_with('\n'))?;
-            // A read may overlap the repair of a torn line.
+            // A read may race with the repair of a partially written line.
             let records = text.lines().map(|line| serde_json::from_str(line).ok());
             self.finds_all(records.collect::<Option<_>>()?)
         })
@@ -103,8 +104,8 @@ fn is_refused(mut export: Command, why: &str) {
     assert!(!output.status.success() && told.contains(why), "{told}");
 }
 
-/// Changes of every exported type, and some that are nobody else's business.
-async fn amend_and_keep_secrets(ann: &Ann, group: &str) {
+/// Makes a change of every exported type, and some private changes that must not be exported.
+async fn make_public_and_private_changes(ann: &Ann, group: &str) {
     let messages = format!("/v1/conversations/{group}/messages");
     ann.ask("PATCH", &format!("{messages}/1"), json!({"client_msg_id": "e", "body": "new"})).await;
     ann.ask("PUT", &format!("{messages}/1/reactions/x?client_msg_id=r"), Value::Null).await;
@@ -115,7 +116,7 @@ async fn amend_and_keep_secrets(ann: &Ann, group: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_gets_the_chats_of_one_zone_in_order_across_moves_and_kills() {
+async fn a_file_export_contains_one_zone_in_order_across_moves_and_crashes() {
     let mut mesh = Mesh::with_services("[egress.zones]\neu = [\"*.example.eu\"]\n");
     let dir = tempfile::tempdir().unwrap();
     let (dir, file) = (dir.path(), dir.path().join("chats"));
@@ -123,12 +124,13 @@ async fn a_file_gets_the_chats_of_one_zone_in_order_across_moves_and_kills() {
     pinned.send(&pinned.group("eu-west").await, 1).await;
     let mut ann = Ann::of(&mesh, "demo", "us-east");
     let group = ann.group("eu-west").await;
-    // There and back: whichever log is read first, it is ahead of the other.
+    // Move the conversation and move it back, so that whichever shard log is read first contains
+    // changes that are ahead of the other.
     for region in ["ap-south", "eu-west"] {
         ann.send(&group, 5).await;
         mesh.must(&["conversation", "move", &group, "--to", region]);
     }
-    amend_and_keep_secrets(&ann, &group).await;
+    make_public_and_private_changes(&ann, &group).await;
     ann.send(&group, 1).await;
     let arguments = "file chats --zone global --cursor cursor";
     let mut exporter = Process::run(export(&mesh, dir, arguments), dir.join("log"));
@@ -136,9 +138,9 @@ async fn a_file_gets_the_chats_of_one_zone_in_order_across_moves_and_kills() {
     is_refused(export(&mesh, dir, arguments), "another export");
     is_refused(export(&mesh, dir, "file x --zone mars --cursor c"), "no zone");
     is_refused(export(&mesh, dir, "nats 127.0.0.1:1 --zone eu --cursor c"), "[egress.zones]");
-    is_refused(export(&mesh, dir, "file x --zone eu --cursor chats"), "no cursor file");
+    is_refused(export(&mesh, dir, "file x --zone eu --cursor chats"), "not a valid cursor file");
 
-    // When this message is in the file, the cursors of all before it are saved.
+    // Once this message is in the file, the cursors of all earlier messages have been saved.
     ann.send(&group, 1).await;
     ann.until_in_file(&file).await;
     exporter.kill_9();
@@ -158,7 +160,7 @@ async fn a_file_gets_the_chats_of_one_zone_in_order_across_moves_and_kills() {
     let records = ann.until_in_file(&file).await;
     schema::describes(&records);
     let first = records.iter().filter(|it| it["payload"]["client_msg_id"] == "m-0");
-    assert_eq!(first.count(), 1, "it went on from its cursor");
+    assert_eq!(first.count(), 1, "the export resumes from its cursor");
     for record in records {
         assert!(record["tenant"] == "demo" && !record.to_string().contains("secret"), "{record}");
     }
@@ -193,10 +195,10 @@ async fn kafka_and_nats_lose_nothing_when_either_side_is_killed() {
     brokers.nats.kill_9();
     let marks = exporters.each_ref().map(|exporter| exporter.logged().len());
     talk(&mut ann).await;
-    // Each is killed with records in hand that no broker has confirmed.
+    // Kill each exporter while it has records that the broker has not confirmed.
     for (exporter, mark) in exporters.iter_mut().zip(marks) {
         let has_failed = || async { exporter.logged()[mark..].find("did not confirm") };
-        eventually("a write that fails", has_failed).await;
+        eventually("a failed write", has_failed).await;
         exporter.kill_9();
         exporter.start();
     }

@@ -1,4 +1,5 @@
-//! Webhooks and bots. The reference library of Standard Webhooks verifies every delivery.
+//! Tests of webhooks and bots. Every delivery is verified with the Standard Webhooks reference
+//! library.
 
 #[path = "hooks/bots.rs"]
 mod bots;
@@ -12,7 +13,7 @@ mod outgoing;
 mod receiver;
 
 use hearth_stories::eventually;
-use hearth_stories::http::{self, Answer};
+use hearth_stories::http::{self, HttpResponse};
 use hearth_stories::mesh::Mesh;
 use serde_json::{Value, json};
 
@@ -32,8 +33,8 @@ impl User {
         Self { edge: mesh.edge(region), token: self.token.clone() }
     }
 
-    /// Asks again while the mesh is busy or fails over.
-    async fn ask(&self, method: &str, path: &str, body: Value) -> Answer {
+    /// Sends a request, and retries while the mesh is overloaded or failing over.
+    async fn ask(&self, method: &str, path: &str, body: Value) -> HttpResponse {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         eventually(path, || async {
             let answer = http::request(method, &self.edge, path, Some(&self.token), body.clone());
@@ -63,7 +64,7 @@ impl User {
         self.must("POST", "/v1/messages", message).await;
     }
 
-    /// The newest page of history, as of this change or later.
+    /// Returns the newest page of history, as of version `ver` or later.
     async fn history(&self, conversation: &str, ver: u64) -> Vec<Value> {
         let path = format!("/v1/conversations/{conversation}/messages?at_least_ver={ver}");
         self.get(&path).await["messages"].as_array().unwrap().clone()
@@ -71,29 +72,29 @@ impl User {
 }
 
 fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_else(|| panic!("no text: {value}")).to_owned()
+    value.as_str().unwrap_or_else(|| panic!("not a string: {value}")).to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn programs_speak_and_listen_without_any_set_up() {
+async fn webhooks_and_bots_work_without_any_configuration() {
     let Some(receiver) = receiver::Receiver::start().await else { return };
     let mesh = Mesh::up();
     incoming::a_hook_posts_until_it_is_deleted(&mesh).await;
     outgoing::a_subscriber_gets_what_a_session_gets(&mesh, &receiver).await;
-    outgoing::nobody_hears_more_than_they_may(&mesh, &receiver).await;
-    outgoing::private_addresses_and_garbage_are_refused(&mesh).await;
+    outgoing::subscribers_receive_only_authorized_events(&mesh, &receiver).await;
+    outgoing::private_addresses_and_invalid_input_are_rejected(&mesh).await;
     bots::a_bot_works_at_every_edge_until_it_is_deleted(&mesh, &receiver).await;
-    bots::the_example_of_each_sdk_answers(&mesh).await;
+    bots::the_example_bot_of_each_sdk_replies(&mesh).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hooks_keep_to_their_limits_and_their_zone() {
+async fn hooks_respect_their_limits_and_their_zone() {
     let Some(receiver) = receiver::Receiver::start().await else { return };
     let mut mesh = Mesh::with_services(
         "hooks = { posts_per_minute = 5, retry_window_s = 0 }\negress.zones.eu = ['127.0.0.1']",
     );
     outgoing::a_suspension_stops_hooks_and_pauses_subscriptions(&mesh, &receiver).await;
-    incoming::a_flood_is_refused(&mesh).await;
+    incoming::a_flood_is_rate_limited(&mesh).await;
     outages::given_up_events_are_listed_and_410_disables(&mesh, &receiver).await;
     outgoing::a_pinned_tenant_leaves_nothing_outside_its_zone(&mut mesh, &receiver).await;
 }

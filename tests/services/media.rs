@@ -1,4 +1,5 @@
-//! Files: in the folders of `hearth up`, and in a real S3 server with a real clamd.
+//! Tests of file storage, both in the directories of `hearth up` and on a real S3 server with a
+//! real clamd.
 
 #[path = "media/bucket.rs"]
 mod bucket;
@@ -11,25 +12,25 @@ use std::fs;
 use std::path::Path;
 
 use hearth_stories::eventually;
-use hearth_stories::http::Answer;
+use hearth_stories::http::HttpResponse;
 use hearth_stories::media::{User, connect, put, slice};
 use image::ImageEncoder as _;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 
-/// The only region of the zone of `demo-eu`.
+/// The only region in the zone of the tenant `demo-eu`.
 const EU: &str = "eu-west";
 const US: &str = "us-east";
-/// It stands in the EXIF of [`photo`].
-const PLACE: &[u8] = b"52.5200N 13.4050E";
+/// The location in the EXIF data of [`photo`].
+const EXIF_LOCATION: &[u8] = b"52.5200N 13.4050E";
 
-/// A JPEG of 640 by 48 pixels.
+/// Returns a JPEG of 640 by 48 pixels.
 fn photo() -> Vec<u8> {
     let mut file = Vec::new();
     let mut encoder = image::codecs::jpeg::JpegEncoder::new(&mut file);
-    encoder.set_exif_metadata([b"II*\0\x08\0\0\0\0\0\0\0\0\0", PLACE].concat()).unwrap();
+    encoder.set_exif_metadata([b"II*\0\x08\0\0\0\0\0\0\0\0\0", EXIF_LOCATION].concat()).unwrap();
     encoder.write_image(&vec![90; 640 * 48], 640, 48, image::ExtendedColorType::L8).unwrap();
-    assert!(contains(&file, PLACE));
+    assert!(contains(&file, EXIF_LOCATION));
     file
 }
 
@@ -37,7 +38,8 @@ fn contains(bytes: &[u8], needle: &[u8]) -> bool {
     bytes.windows(needle.len()).any(|window| window == needle)
 }
 
-/// Whether a file under the path holds these bytes. `grep` is quick in a debug build too.
+/// Returns whether any file under `path` contains `needle`. Uses `grep`, which is fast even in a
+/// debug build.
 fn holds(path: &Path, needle: &[u8]) -> bool {
     assert!(fs::exists(path).unwrap());
     let mut grep = std::process::Command::new("grep");
@@ -46,12 +48,12 @@ fn holds(path: &Path, needle: &[u8]) -> bool {
 }
 
 async fn until_erased(path: &Path, needle: &[u8]) {
-    let what = format!("the end of {}", String::from_utf8_lossy(needle));
+    let what = format!("{} to be erased", String::from_utf8_lossy(needle));
     eventually(&what, || async { (!holds(path, needle)).then_some(()) }).await;
 }
 
 async fn until_status(user: &User, id: &str, status: u16) {
-    let what = format!("{status} for a file");
+    let what = format!("status {status} for the file");
     eventually(&what, || async { (user.show(id).await.status == status).then_some(()) }).await;
 }
 
@@ -65,11 +67,11 @@ fn message(conversation: &str, id: &str) -> Value {
     json!({"conversation_id": conversation, "client_msg_id": id, "body": "", "attachments": [{"media_id": id}]})
 }
 
-async fn post(user: &User, conversation: &str, id: &str) -> Answer {
+async fn post(user: &User, conversation: &str, id: &str) -> HttpResponse {
     user.ask("POST", "/v1/messages", message(conversation, id)).await
 }
 
-/// Posts a file, and returns the path of its message.
+/// Sends a message with a file attached, and returns the message's path.
 async fn posted(user: &User, conversation: &str, id: &str) -> String {
     let ack = user.must("POST", "/v1/messages", message(conversation, id)).await;
     format!("/v1/conversations/{conversation}/messages/{}", ack["seq"])
@@ -80,7 +82,7 @@ async fn delete(user: &User, message: &str) {
     user.must("DELETE", &format!("{message}?client_msg_id={name}"), Value::Null).await;
 }
 
-/// Sends half of the parts, and drops the connection in the middle of the next.
+/// Uploads half of the parts, and drops the connection in the middle of the next part.
 async fn cut_in_half(upload: &Value, content: &[u8]) {
     let parts = upload["parts"].as_array().unwrap();
     let (sent, rest) = parts.split_at(parts.len() / 2);
@@ -94,7 +96,7 @@ async fn cut_in_half(upload: &Value, content: &[u8]) {
     stream.write_all(&[head.as_bytes(), &part[..part.len() / 2]].concat()).await.unwrap();
 }
 
-/// Sends only the other half.
+/// Uploads only the remaining half of the parts.
 async fn resume(user: &User, id: &str, content: &[u8]) {
     let early = user.ask("POST", &format!("/v1/media/{id}/complete"), Value::Null).await;
     assert_eq!(early.code(), "conflict");
@@ -110,7 +112,7 @@ async fn resume(user: &User, id: &str, content: &[u8]) {
     assert!(user.download(id).await.body() == content);
 }
 
-/// A rejected file has no URL, and cannot be posted.
+/// Asserts that a file is rejected for `reason`, has no URL and cannot be attached to a message.
 async fn is_rejected(user: &User, id: &str, reason: &str) {
     let media = user.complete(id).await;
     assert_eq!([&media["state"], &media["reason"]], ["rejected", reason]);

@@ -1,4 +1,4 @@
-//! Stories of moderation.
+//! End-to-end tests of moderation.
 
 #[path = "moderation/classifier.rs"]
 mod classifier;
@@ -10,7 +10,7 @@ mod rules;
 mod suspensions;
 
 use hearth_stories::eventually;
-use hearth_stories::http::{self, Answer};
+use hearth_stories::http::{self, HttpResponse};
 use hearth_stories::mesh::Mesh;
 use serde_json::{Value, json};
 
@@ -33,8 +33,8 @@ impl User {
         Self { edge: mesh.edge(region), token: self.token.clone() }
     }
 
-    /// Asks again while the answer is 503, as a client does.
-    async fn ask(&self, method: &str, path: &str, body: Value) -> Answer {
+    /// Sends a request, and retries on 503 as a client would.
+    async fn ask(&self, method: &str, path: &str, body: Value) -> HttpResponse {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         eventually(path, || async {
             let answer = http::request(method, &self.edge, path, Some(&self.token), body.clone());
@@ -54,12 +54,12 @@ impl User {
         text(&group["conversation_id"])
     }
 
-    async fn send_as(&self, group: &str, id: &str, body: &str) -> Answer {
+    async fn send_as(&self, group: &str, id: &str, body: &str) -> HttpResponse {
         let message = json!({"conversation_id": group, "client_msg_id": id, "body": body});
         self.ask("POST", "/v1/messages", message).await
     }
 
-    /// Returns the seq.
+    /// Sends a message and returns its seq.
     async fn say(&self, group: &str, body: &str) -> u64 {
         let ack = self.send_as(group, &rand::random::<u64>().to_string(), body).await.body;
         ack["seq"].as_u64().unwrap_or_else(|| panic!("{ack}"))
@@ -82,17 +82,17 @@ impl User {
         .await
     }
 
-    async fn report(&self, group: &str, seq: u64) -> Answer {
+    async fn report(&self, group: &str, seq: u64) -> HttpResponse {
         let report = json!({"conversation_id": group, "seq": seq, "reason": "abuse", "note": "hm"});
         self.ask("POST", "/v1/reports", report).await
     }
 
-    async fn act(&self, report: &Value, action: &str) -> Answer {
+    async fn act(&self, report: &Value, action: &str) -> HttpResponse {
         let path = format!("{REPORTS}/{}", text(&report["report_id"]));
         self.ask("POST", &path, json!({"action": action})).await
     }
 
-    /// All pages of a list.
+    /// Fetches all pages of a list.
     async fn list(&self, path_and_query: &str, field: &str) -> Vec<Value> {
         let (mut all, mut cursor) = (Vec::new(), String::new());
         loop {
@@ -107,7 +107,7 @@ impl User {
         self.list(&format!("{REPORTS}?{query}"), "reports").await
     }
 
-    /// Waits until the audit stream has each of these actions.
+    /// Waits until the audit stream contains each of `actions`.
     async fn until_audited(&self, actions: &[&str]) -> Vec<Value> {
         eventually(&format!("{actions:?} in the audit stream"), || async {
             let entries = self.list(&format!("{AUDIT}?limit=4"), "entries").await;

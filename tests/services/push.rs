@@ -1,4 +1,5 @@
-//! Stories of push. A check for silence follows a push to a witness, who got the same message.
+//! End-to-end tests of push notifications. Before asserting that a user was not notified, a test
+//! waits for the push to another recipient of the same message.
 
 #[path = "push/crashes.rs"]
 mod crashes;

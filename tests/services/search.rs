@@ -1,4 +1,4 @@
-//! Search over three regions, and the same answers from both engines.
+//! Tests search across three regions, and that both search engines return the same results.
 
 #[path = "search/conformance.rs"]
 mod conformance;
@@ -19,7 +19,7 @@ use self::user::User;
 
 const EU: &str = "eu-west";
 
-/// The files under a folder, which may change meanwhile.
+/// Lists the files under `dir`, tolerating concurrent changes.
 fn files(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
@@ -29,10 +29,11 @@ fn index_files(mesh: &Mesh, region: &str) -> Vec<PathBuf> {
     files(&mesh.dir().join(region).join("services/search"))
 }
 
-/// Whether an embedded index has this word. A term dictionary keeps the bytes of a word in a row
-/// only when they are rare, and backwards, each with a byte of its own behind it.
+/// Returns whether an embedded index contains `word`. The term dictionary stores a word's bytes
+/// consecutively only if they are rare. They are then in reverse order, each followed by one extra
+/// byte.
 fn is_indexed_in(mesh: &Mesh, region: &str, word: &str) -> bool {
-    // Neighbours may share its first and its last character.
+    // The first and last character may be shared with neighbouring terms.
     let middle = &word.as_bytes()[2..word.len() - 2];
     index_files(mesh, region).iter().any(|file| {
         let bytes = fs::read(file).unwrap_or_default();
@@ -42,7 +43,7 @@ fn is_indexed_in(mesh: &Mesh, region: &str, word: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: opensearch"]
-async fn both_engines_give_the_same_answers_and_a_lost_index_comes_back() {
+async fn both_engines_return_the_same_results_and_a_lost_index_is_rebuilt() {
     let Some(server) = OpenSearch::start().await else { return };
     let url = &server.url;
     let mesh = Mesh::with_services(&format!(
@@ -63,13 +64,14 @@ async fn both_engines_give_the_same_answers_and_a_lost_index_comes_back() {
     assert_eq!(ask("GET", "/hearth-*/_count?q=words:outside").await.body["count"], 0);
     assert!(ask("GET", "/hearth-*/_count?q=words:inside").await.body["count"].as_u64() > Some(0));
 
-    eventually("no index", || async {
+    eventually("the indexes to be deleted", || async {
         (ask("DELETE", "/hearth-*").await.status == 200).then_some(())
     })
     .await;
     pinned.finds("inside", &["inside"]).await;
 
-    // Without its cluster a zone has no search. Its messages and the other zone go on.
+    // Search is unavailable in a zone whose cluster is down. Messaging and the other zone keep
+    // working.
     drop(server);
     assert_eq!(pinned.search("inside").await.code(), "home_unavailable");
     pinned.say(&pinned.group(&[]).await, "still here").await;
@@ -77,14 +79,17 @@ async fn both_engines_give_the_same_answers_and_a_lost_index_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_region_finds_a_message_across_moves_kills_and_damage() {
+async fn every_region_finds_a_message_after_moves_crashes_and_index_corruption() {
     let mut mesh = Mesh::with_services("[search]\npurge_after_s = 1\nlanguages.demo-eu = 'german'");
     let regions = mesh.regions();
     let everywhere = |mesh: &Mesh| [0, 1, 2].map(|n| User::at(mesh, &regions[n], "demo", "ann"));
     let ann = everywhere(&mesh);
     for (ann, region) in ann.iter().zip(&regions) {
         ann.finds("lamp", &[]).await;
-        assert!(index_files(&mesh, region).is_empty(), "no message, no index");
+        assert!(
+            index_files(&mesh, region).is_empty(),
+            "no index is created before the first message"
+        );
     }
     a_pinned_tenant_is_indexed_in_its_zone_alone(&mesh).await;
 
@@ -99,10 +104,10 @@ async fn every_region_finds_a_message_across_moves_kills_and_damage() {
         ann.finds("lamp", &["lamp one", "lamp local"]).await;
     }
 
-    // Nobody can vouch for the single-region group now.
+    // With its home region down, results from the single-region group cannot be verified.
     mesh.must(&["region", "kill", &regions[2]]);
     ann[0].say(&group, "lamp two").await;
-    eventually("the hits of the living regions", || async {
+    eventually("the hits from the surviving regions", || async {
         let page = ann[0].search("lamp").await.body;
         assert_ne!(page["complete"], true, "{page}");
         (user::snippets(&page) == ["lamp two", "lamp one"]).then_some(())
@@ -111,7 +116,7 @@ async fn every_region_finds_a_message_across_moves_kills_and_damage() {
     mesh.must(&["region", "restore", &regions[2]]);
     ann[2].finds("lamp", &["lamp two", "lamp one", "lamp local"]).await;
 
-    // One index goes on from its commit, one has wrong bytes, and one is half made.
+    // One index resumes from its last commit, one is corrupt, and one is only partially created.
     ann[0].say(&group, "lamp three").await;
     mesh.kill_9();
     for (region, ending, left) in [(&regions[1], ".idx", "garbage"), (&regions[2], "meta.json", "")]
@@ -154,7 +159,7 @@ async fn a_pinned_tenant_is_indexed_in_its_zone_alone(mesh: &Mesh) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_namesake_of_another_tenant_in_the_same_index_finds_nothing() {
+async fn a_user_with_the_same_id_in_another_tenant_finds_nothing_in_a_shared_index() {
     let world = tempfile::NamedTempFile::new().unwrap();
     let rival = "\n[[tenant]]\nname = 'rival'\nzone = 'global'\ndurability = 'region'\n";
     fs::write(world.path(), hearth_stories::mesh::load_world("three-regions") + rival).unwrap();

@@ -1,8 +1,8 @@
-//! A process that is killed right before a chosen change of its files.
+//! Crash injection: kills a process immediately before its n-th file system modification.
 //!
-//! It is traced, system call by system call, so no moment between two changes is left out: SIGKILL
-//! comes when the kernel has been asked for the n-th and has not done it. What a process writes
-//! elsewhere (sockets, its output) does not count.
+//! The process is traced with ptrace at every system call, so every point between two modifications
+//! can be tested. SIGKILL is sent when the process has entered the n-th modifying system call,
+//! before the kernel executes it. Writes to sockets and standard output are not counted.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -18,24 +18,24 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
-/// What became of the process.
+/// The result of a traced run.
 pub struct Outcome {
-    /// Changes that were done.
+    /// Number of completed file system modifications.
     pub changes: u64,
-    /// None when it was killed before a change.
+    /// The exit status, or `None` if the process was killed before a modification.
     pub ended: Option<ExitStatus>,
-    /// What it said on stdout, in whole lines.
+    /// The complete lines that the process wrote to stdout.
     pub said: Vec<String>,
 }
 
-/// Whether a process can be traced here.
+/// Returns whether tracing is supported on this platform.
 #[must_use]
 pub fn is_possible() -> bool {
     cfg!(all(target_os = "linux", target_arch = "x86_64"))
 }
 
-/// Runs a program until its `at`-th change in `folder`, counted from 1, or to its end. A line that
-/// `is_last` says is its last ends it with SIGTERM.
+/// Runs a program until its `at`-th modification in `folder` (starting at 1), or until it exits.
+/// Sends SIGTERM when the program prints a line for which `is_last` returns true.
 #[must_use]
 pub fn run(program: &Command, folder: &Path, at: u64, is_last: fn(&str) -> bool) -> Outcome {
     let (mut child, lines) = held(program);
@@ -47,8 +47,13 @@ pub fn run(program: &Command, folder: &Path, at: u64, is_last: fn(&str) -> bool)
         | Options::PTRACE_O_TRACEEXEC
         | Options::PTRACE_O_EXITKILL;
     ptrace::seize(pid, options).expect("a child can be traced");
-    ptrace::interrupt(pid).expect("it lives");
-    child.stdin.take().expect("it is piped").write_all(b"go\n").expect("it reads");
+    ptrace::interrupt(pid).expect("the process is running");
+    child
+        .stdin
+        .take()
+        .expect("the stream is piped")
+        .write_all(b"go\n")
+        .expect("the shell reads its input");
     let mut said = Vec::new();
     let mut changes = 0;
     let ended = loop {
@@ -57,21 +62,21 @@ pub fn run(program: &Command, folder: &Path, at: u64, is_last: fn(&str) -> bool)
                 _ = kill(pid, Signal::SIGTERM);
             }
         }));
-        // Children of this thread alone: other tests have theirs.
+        // Wait only for this thread's children, because other tests have their own.
         let flags = WaitPidFlag::__WALL | WaitPidFlag::__WNOTHREAD;
-        match waitpid(None, Some(flags)).expect("a traced process tells") {
+        match waitpid(None, Some(flags)).expect("failed to wait for the traced process") {
             WaitStatus::PtraceSyscall(thread) => {
                 if is_change(thread, pid, folder) {
                     if changes + 1 == at {
-                        kill(pid, Signal::SIGKILL).expect("it lives");
+                        kill(pid, Signal::SIGKILL).expect("the process is running");
                         break None;
                     }
                     changes += 1;
                 }
-                go_on(thread, None);
+                resume(thread, None);
             }
-            WaitStatus::PtraceEvent(thread, ..) => go_on(thread, None),
-            WaitStatus::Stopped(thread, signal) => go_on(thread, Some(signal)),
+            WaitStatus::PtraceEvent(thread, ..) => resume(thread, None),
+            WaitStatus::Stopped(thread, signal) => resume(thread, Some(signal)),
             WaitStatus::Exited(ended, code) if ended == pid => {
                 break Some(ExitStatus::from_raw(code << 8));
             }
@@ -85,7 +90,7 @@ pub fn run(program: &Command, folder: &Path, at: u64, is_last: fn(&str) -> bool)
         }
     };
     if ended.is_none() {
-        // Every thread must be gone before somebody else opens its files.
+        // Every thread must have exited before another process opens the files.
         while !matches!(
             waitpid(None, Some(WaitPidFlag::__WALL | WaitPidFlag::__WNOTHREAD)),
             Err(Errno::ECHILD)
@@ -95,7 +100,7 @@ pub fn run(program: &Command, folder: &Path, at: u64, is_last: fn(&str) -> bool)
     Outcome { changes, ended, said }
 }
 
-/// Starts the program, which waits for a line on its input first.
+/// Starts the program through a shell that first waits for a line on stdin.
 fn held(program: &Command) -> (Child, mpsc::Receiver<String>) {
     let mut held = Command::new("/bin/sh");
     held.args(["-c", "read go; exec \"$@\"", "sh"]);
@@ -105,7 +110,7 @@ fn held(program: &Command) -> (Child, mpsc::Receiver<String>) {
     }
     let mut child =
         held.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a shell starts");
-    let stdout = BufReader::new(child.stdout.take().expect("it is piped"));
+    let stdout = BufReader::new(child.stdout.take().expect("the stream is piped"));
     let (send, lines) = mpsc::sync_channel(65_536);
     std::thread::spawn(move || {
         for line in stdout.lines().map_while(Result::ok) {
@@ -121,15 +126,15 @@ fn pid_of(id: u32) -> Pid {
     Pid::from_raw(i32::try_from(id).expect("a process id"))
 }
 
-/// A thread that is gone needs nothing.
-fn go_on(thread: Pid, signal: Option<Signal>) {
+/// Resumes a thread until its next system call. Ignores threads that have exited.
+fn resume(thread: Pid, signal: Option<Signal>) {
     match ptrace::syscall(thread, signal) {
         Ok(()) | Err(Errno::ESRCH) => {}
         Err(error) => panic!("tracing: {error}"),
     }
 }
 
-/// Whether a thread asks to change a file.
+/// Returns whether a thread is entering a system call that modifies a file.
 #[cfg(target_arch = "x86_64")]
 fn is_change(thread: Pid, process: Pid, folder: &Path) -> bool {
     let begins =

@@ -1,9 +1,10 @@
-//! A mesh as an operator deploys it: a process a node, each with its own config file, in the
-//! network of its region, over a real Cassandra cluster of three datacenters. Prepared with the
-//! program's own commands.
+//! A production-like deployment: one process per node, each with its own configuration file and in
+//! its region's network, on a real Cassandra cluster of three datacenters. It is set up with the
+//! program's own admin commands.
 //!
-//! The stories of one test program share one, each for itself: [`Deployment::whole`] gives it
-//! mended. After a story that failed, the next gets a new one.
+//! The tests in one test binary share a deployment and use it one at a time.
+//! [`Deployment::healthy`] restores it before each test. After a test fails, the next test gets a
+//! new deployment.
 
 mod node;
 mod servers;
@@ -24,70 +25,72 @@ use test_cluster::{Cluster, Hosts, Reaper};
 use tokio::sync::{Mutex, MutexGuard};
 
 pub use node::{Node, NodeRole};
-pub use servers::{Servers, Turn, fresh_prefix};
+pub use servers::{ClusterGuard, Servers, fresh_prefix};
 pub use trace::{Takeover, Trace};
 pub use workers::Workers;
 
 use crate::mesh::hearth;
 use crate::{eventually, eventually_within};
 
-/// The names of the regions of [`world`], in its order.
+/// The names of the regions in [`world`], in order.
 pub const REGIONS: [&str; 3] = ["eu-west", "us-east", "ap-south"];
 const CORES: u8 = 2;
-/// The file with what operators show.
+/// Name of the file that contains the admin token.
 const ADMIN_TOKEN: &str = "admin.token";
-/// Cassandra reads its commit log first.
-const MEND_TIMEOUT: Duration = Duration::from_secs(180);
-/// After so many failed stories the others fail at once: each might wait for minutes.
+/// Maximum time for the deployment to recover. Cassandra has to replay its commit log first.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
+/// After this many failed tests, the remaining ones fail immediately, because each could wait for
+/// minutes.
 const FAILED_MAX: usize = 3;
 
-/// The world of `hearth up`, with limits that no test reaches.
+/// Returns the default world of `hearth up`, with limits that no test reaches.
 #[must_use]
 pub fn world() -> String {
-    // Idle shards keep the servers busy, and all of them share this machine.
+    // Use fewer shards. Even idle shards put load on the servers, which all share this machine.
     crate::mesh::load_world("three-regions").replacen("# shards = 4", "shards = 2", 1)
 }
 
-/// Nine nodes and three servers of the store.
+/// Nine nodes and three store servers.
 #[derive(Debug)]
 pub struct Deployment {
     /// Two cores and an edge in each region.
     pub nodes: Vec<Node>,
-    /// A server in each region.
+    /// One store server in each region.
     pub cluster: Arc<Cluster>,
     /// The networks of the regions.
     pub hosts: Arc<Hosts>,
     servers: Servers,
     dir: PathBuf,
-    /// Of its keyspaces.
+    /// Prefix of the deployment's keyspaces.
     prefix: String,
 }
 
-/// What the stories of this program share.
+/// State shared by the tests in this binary.
 #[derive(Debug)]
 struct Shared {
     deployment: Option<Deployment>,
-    /// Stories that have failed.
+    /// Number of tests that have failed.
     failed: usize,
 }
 
-/// The deployment of this program, while one story has it for itself.
+/// Exclusive access to the shared deployment, for one test.
 #[derive(Debug)]
-pub struct Whole {
+pub struct DeploymentGuard {
     shared: MutexGuard<'static, Shared>,
-    _turn: Turn,
+    _turn: ClusterGuard,
 }
 
-impl Deref for Whole {
+impl Deref for DeploymentGuard {
     type Target = Deployment;
 
     fn deref(&self) -> &Deployment {
-        self.shared.deployment.as_ref().expect("it was started")
+        self.shared.deployment.as_ref().expect("the deployment was started")
     }
 }
 
-impl Drop for Whole {
-    /// A story that fails may leave what no restart mends, such as a region that is failed over.
+impl Drop for DeploymentGuard {
+    /// Discards the deployment if the test failed, because it may be in a state that a restart
+    /// cannot fix, such as a failed-over region.
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.shared.deployment = None;
@@ -97,31 +100,32 @@ impl Drop for Whole {
 }
 
 impl Deployment {
-    /// The deployment of this program, with every node alive, every way open and every shard at
-    /// home, for one story at a time. None, with the reason on stderr, when
-    /// this machine cannot run one.
-    pub async fn whole() -> Option<Whole> {
+    /// Acquires exclusive access to the shared deployment, with all nodes running, no partitions
+    /// and every shard in its home region. Returns `None` and prints the reason to stderr if this
+    /// machine cannot run a deployment.
+    pub async fn healthy() -> Option<DeploymentGuard> {
         static SHARED: Mutex<Shared> = Mutex::const_new(Shared { deployment: None, failed: 0 });
         let turn = servers::turn().await;
         let servers = Servers::shared().await?;
-        let mut whole = Whole { shared: SHARED.lock().await, _turn: turn };
-        assert!(whole.shared.failed < FAILED_MAX, "not run: too many stories have failed");
-        if whole.shared.deployment.is_none() {
+        let mut healthy = DeploymentGuard { shared: SHARED.lock().await, _turn: turn };
+        assert!(healthy.shared.failed < FAILED_MAX, "not run: too many earlier tests have failed");
+        if healthy.shared.deployment.is_none() {
             let start = move || {
                 servers.heal();
                 Self::on(servers)
             };
-            let started = tokio::task::spawn_blocking(start).await.expect("it starts");
-            whole.shared.deployment = Some(started);
+            let started = tokio::task::spawn_blocking(start).await.expect("startup must not panic");
+            healthy.shared.deployment = Some(started);
         }
-        whole.mend().await;
-        Some(whole)
+        healthy.repair().await;
+        Some(healthy)
     }
 
-    /// A new one. Blocks. None, with the reason on stderr, when this machine cannot run one.
+    /// Starts a new deployment, blocking the thread. Returns `None` and prints the reason to stderr
+    /// if this machine cannot run one.
     ///
     /// # Panics
-    /// When something does not start.
+    /// Panics if a server or node fails to start.
     #[must_use]
     pub fn start() -> Option<Self> {
         Servers::start().map(Self::on)
@@ -148,12 +152,13 @@ impl Deployment {
         deployment
     }
 
-    /// Does what docs/operations.md tells operators.
+    /// Performs the setup steps from docs/guides/deploy.md.
     fn prepare(&mut self, reaper: &Arc<Reaper>) {
-        fs::write(self.file("world.toml"), world()).expect("the folder can be written");
+        fs::write(self.file("world.toml"), world()).expect("the directory is writable");
         let token = self.file(ADMIN_TOKEN);
-        fs::write(&token, "what operators show").expect("the folder can be written");
-        fs::set_permissions(&token, fs::Permissions::from_mode(0o600)).expect("it is ours");
+        fs::write(&token, "what operators show").expect("the directory is writable");
+        fs::set_permissions(&token, fs::Permissions::from_mode(0o600))
+            .expect("it is owned by this process");
         self.admin(1, &["ca", "init", "--dir", "ca"]);
         self.admin(1, &["keys", "init", "--dev", "--dir", "keys"]);
         for region in 1..=REGIONS.len() {
@@ -177,7 +182,7 @@ impl Deployment {
             ));
         }
         let entries: String = self.nodes.iter().map(Node::entry).collect();
-        fs::write(self.file("nodes.toml"), entries).expect("the folder can be written");
+        fs::write(self.file("nodes.toml"), entries).expect("the directory is writable");
         for node in &self.nodes {
             self.enroll(node);
         }
@@ -185,7 +190,7 @@ impl Deployment {
         self.admin(1, &["schema", "apply", "--config", config.to_str().expect("UTF-8")]);
     }
 
-    /// Gives a node its certificate and its config file.
+    /// Issues a node's certificate and writes its configuration file.
     fn enroll(&self, node: &Node) {
         let out = node.home().to_str().expect("UTF-8");
         self.admin(
@@ -213,7 +218,7 @@ impl Deployment {
             .iter()
             .map(|server| format!("{:?}", server.address.to_string()))
             .collect();
-        // Its own region's first.
+        // List the server in the node's own region first.
         points.rotate_left(region - 1);
         let datacenters = REGIONS.iter().zip(&self.cluster.nodes);
         let datacenters: Vec<String> = datacenters
@@ -240,7 +245,7 @@ impl Deployment {
         self.dir.join(name)
     }
 
-    /// `hearth admin` in a region, which must succeed.
+    /// Runs `hearth admin` in a region, and asserts that it succeeds.
     fn admin(&self, region: usize, args: &[&str]) {
         let mut command = self.command(region);
         let output = command.arg("admin").args(args).output().expect("hearth runs");
@@ -248,7 +253,7 @@ impl Deployment {
         assert!(output.status.success(), "hearth admin {args:?}: {}: {stderr}", output.status);
     }
 
-    /// The program in a region, on this deployment's folder.
+    /// Returns a `hearth` command that runs in `region` and uses this deployment's directory.
     #[must_use]
     pub fn command(&self, region: usize) -> Command {
         let mut command = self.hosts.command(region, hearth());
@@ -259,17 +264,17 @@ impl Deployment {
         command
     }
 
-    /// `hearth region` or `hearth conversation`, as an order to a core; its answer, or why there is
-    /// none, and whether it was carried out.
+    /// Sends an admin command (`hearth region` or `hearth conversation`) to a core. Returns the
+    /// JSON response or the error text, and whether the command succeeded.
     ///
     /// # Panics
-    /// When the program does not run.
+    /// Panics if the program cannot be started.
     pub async fn order(&self, core: &Node, args: &[&str]) -> (Value, bool) {
         let mut command = self.command(core.region);
         command.args(args).args(["--json", "--admin", &core.admin(), "--token-file", ADMIN_TOKEN]);
         let output = tokio::task::spawn_blocking(move || command.output())
             .await
-            .expect("no panic")
+            .expect("the blocking task does not panic")
             .expect("hearth runs");
         let (told, error) =
             (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
@@ -278,32 +283,32 @@ impl Deployment {
         (told, output.status.success())
     }
 
-    /// The folder of configs and logs.
+    /// Returns the directory that contains the configuration files and logs.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// A node by its name.
+    /// Returns the node with this name.
     ///
     /// # Panics
-    /// When there is none of that name.
+    /// Panics if there is no such node.
     #[must_use]
     pub fn node(&self, name: &str) -> &Node {
         self.nodes.iter().find(|node| node.name == name).unwrap_or_else(|| panic!("no node {name}"))
     }
 
-    /// The nodes of a region, counted from 1.
+    /// Returns the nodes of a region. Regions are numbered from 1.
     pub fn nodes_of(&self, region: usize) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(move |node| node.region == region)
     }
 
-    /// All cores, or all edges.
+    /// Returns all nodes with this role.
     pub fn nodes_with(&self, role: NodeRole) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(move |node| node.role == role)
     }
 
-    /// The URLs of all edges, those of the region first.
+    /// Returns the URLs of all edges, starting with those in `region`.
     #[must_use]
     pub fn edges_from(&self, region: usize) -> Vec<String> {
         let mut edges: Vec<&Node> = self.nodes_with(NodeRole::Edge).collect();
@@ -311,7 +316,7 @@ impl Deployment {
         edges.into_iter().map(Node::url).collect()
     }
 
-    /// The cores that say they serve a shard.
+    /// Returns the cores that report that they are serving `shard`.
     pub async fn owners(&self, shard: &str) -> Vec<&Node> {
         let mut owners = Vec::new();
         for core in self.nodes_with(NodeRole::Core) {
@@ -324,10 +329,10 @@ impl Deployment {
         owners
     }
 
-    /// The only owner of a shard; waits until there is one.
+    /// Waits until `shard` has exactly one owner, and returns it.
     ///
     /// # Panics
-    /// When there is none for too long.
+    /// Panics on timeout.
     pub async fn owner(&self, shard: &str) -> &Node {
         eventually(&format!("one owner of {shard}"), || async {
             match self.owners(shard).await.as_slice() {
@@ -341,43 +346,48 @@ impl Deployment {
     /// Replaces the world file. Nodes read it when they start.
     ///
     /// # Panics
-    /// When it cannot be written.
+    /// Panics if the file cannot be written.
     pub fn set_world(&self, text: &str) {
-        fs::write(self.file("world.toml"), text).expect("the folder can be written");
+        fs::write(self.file("world.toml"), text).expect("the directory is writable");
     }
 
-    /// Waits until nothing of a lost region is still to be salvaged, and every core answers.
+    /// Waits until every core is ready, and all messages from a lost region have been salvaged.
     pub async fn until_salvaged(&self) {
-        eventually_within(MEND_TIMEOUT, "everything of the lost region", || async {
-            for core in self.nodes_with(NodeRole::Core) {
-                let status = core.status().await.ok().filter(|status| status["ready"] == true)?;
-                let shards = status["shards"].as_array()?;
-                let busy = |shard: &&Value| {
-                    shard["forks"].as_u64().is_some() || shard["stage"] == "claiming"
-                };
-                if shards.iter().find(busy).is_some() {
-                    return None;
+        eventually_within(
+            RECOVERY_TIMEOUT,
+            "the lost region's messages to be salvaged",
+            || async {
+                for core in self.nodes_with(NodeRole::Core) {
+                    let status =
+                        core.status().await.ok().filter(|status| status["ready"] == true)?;
+                    let shards = status["shards"].as_array()?;
+                    let busy = |shard: &&Value| {
+                        shard["forks"].as_u64().is_some() || shard["stage"] == "claiming"
+                    };
+                    if shards.iter().find(busy).is_some() {
+                        return None;
+                    }
                 }
-            }
-            Some(())
-        })
+                Some(())
+            },
+        )
         .await;
     }
 
-    /// Starts what is dead, wakes what is paused, heals every way, and waits until all is as on the
-    /// first day.
+    /// Restarts dead processes, resumes paused ones, heals all partitions, and waits until the
+    /// deployment is healthy.
     ///
     /// # Panics
-    /// When that takes too long.
-    pub async fn mend(&self) {
+    /// Panics on timeout.
+    pub async fn repair(&self) {
         self.revive();
-        self.until_whole().await;
+        self.until_healthy().await;
     }
 
-    /// As [`Deployment::mend`], without the wait.
+    /// Like [`Deployment::repair`], but does not wait.
     ///
     /// # Panics
-    /// When something does not start.
+    /// Panics if a server or node fails to start.
     pub fn revive(&self) {
         self.servers.heal();
         for node in &self.nodes {
@@ -388,29 +398,29 @@ impl Deployment {
         }
     }
 
-    /// Waits until every node is ready and sees all others, and every shard is served by a core of
-    /// its home.
+    /// Waits until every node is ready and connected to all others, and every shard is served by a
+    /// core in its home region.
     ///
     /// # Panics
-    /// When that takes too long: with what is still missing.
-    pub async fn until_whole(&self) {
+    /// Panics on timeout, with the remaining problem in the message.
+    pub async fn until_healthy(&self) {
         let missing = Mutex::new(String::new());
         let look = || async {
             let found = self.missing().await;
-            let whole = found.is_none();
+            let healthy = found.is_none();
             *missing.lock().await = found.unwrap_or_default();
-            whole.then_some(())
+            healthy.then_some(())
         };
         let waited = tokio::time::timeout(
-            MEND_TIMEOUT,
-            eventually_within(MEND_TIMEOUT * 2, "a whole deployment", look),
+            RECOVERY_TIMEOUT,
+            eventually_within(RECOVERY_TIMEOUT * 2, "a healthy deployment", look),
         );
         if waited.await.is_err() {
-            panic!("the deployment does not mend: {}", missing.lock().await);
+            panic!("the deployment did not recover: {}", missing.lock().await);
         }
     }
 
-    /// The first thing that is not as it should be.
+    /// Returns the first problem found, or `None` if the deployment is healthy.
     async fn missing(&self) -> Option<String> {
         let (mut known, mut served) = (BTreeSet::new(), BTreeSet::new());
         for node in &self.nodes {
@@ -427,7 +437,7 @@ impl Deployment {
             }
             for shard in status["shards"].as_array().into_iter().flatten() {
                 let name = text(&shard["shard"]);
-                // z1-r2-multi-region-0 is at home in the second region.
+                // For example, the home of z1-r2-multi-region-0 is the second region.
                 let at_home = name.split('-').nth(1) == Some(&format!("r{}", node.region));
                 if at_home && shard["stage"] == "serving" {
                     served.insert(name.clone());

@@ -1,4 +1,4 @@
-//! Server-sent events, read as they come.
+//! A client for server-sent events.
 
 use http_body_util::{BodyExt as _, Empty};
 use hyper::Request;
@@ -7,10 +7,10 @@ use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::task::JoinHandle;
 
-/// One stream of them.
+/// A stream of server-sent events.
 pub struct Events {
     body: Incoming,
-    /// Read and not looked at.
+    /// Received text that has not been parsed yet.
     text: String,
     /// The `id` of the last event.
     pub last: String,
@@ -24,14 +24,14 @@ impl Drop for Events {
 }
 
 impl Events {
-    /// `GET /v1/events`, from now on or after an event.
+    /// Opens `GET /v1/events`, starting after the event `last` or at the current time.
     pub async fn open(base: &str, token: &str, last: Option<&str>) -> Self {
         let host = base.trim_start_matches("http://");
         let stream = net::Net::connect(&net::OsNet, host.parse().unwrap()).await.unwrap();
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
         let driver = tokio::spawn(async move {
-            // Its end is seen by whoever reads.
+            // Connection errors surface when the body is read.
             let _ = connection.await;
         });
         let request = Request::get("/v1/events").header("host", host);
@@ -41,13 +41,13 @@ impl Events {
             None => request,
         };
         let response = sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await;
-        let response = response.expect("an answer");
+        let response = response.expect("the server responds");
         assert_eq!(response.status(), 200);
         let last = last.unwrap_or_default().to_owned();
         Self { body: response.into_body(), text: String::new(), last, driver }
     }
 
-    /// The next event; none at the end of the stream.
+    /// Returns the next event, or `None` at the end of the stream.
     pub async fn next(&mut self) -> Option<Value> {
         loop {
             while let Some((event, rest)) = self.text.split_once("\n\n") {
@@ -64,8 +64,8 @@ impl Events {
                 }
             }
             let frame = tokio::time::timeout(crate::HANG_TIMEOUT, self.body.frame()).await;
-            let data = frame.expect("something in time")?.ok()?.into_data().ok()?;
-            self.text.push_str(std::str::from_utf8(&data).expect("frames end between events"));
+            let data = frame.expect("timed out waiting for an event")?.ok()?.into_data().ok()?;
+            self.text.push_str(std::str::from_utf8(&data).expect("each frame is valid UTF-8"));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! One HTTP request on a connection of its own.
+//! A minimal HTTP client that opens one connection per request.
 
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Bytes;
@@ -6,24 +6,25 @@ use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 
-/// An answer, whatever its status.
+/// An HTTP response with any status code.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     pub content_type: String,
-    /// The body, when it is JSON; its text otherwise.
+    /// The parsed body if it is JSON, and otherwise the body as a string.
     pub body: Value,
 }
 
-impl Answer {
-    /// The stable code of a problem.
+impl HttpResponse {
+    /// Returns the error code of a problem response.
     #[must_use]
     pub fn code(&self) -> &str {
         self.body["code"].as_str().unwrap_or_default()
     }
 }
 
-/// A counter of a node, by its name with its labels; 0 while it has never counted.
+/// Reads a counter from a node's metrics. `name` includes the labels. Returns 0 if the counter does
+/// not exist yet.
 pub async fn counter(admin: &str, name: &str) -> u64 {
     let metrics = request("GET", admin, "/metrics", None, "").await.unwrap();
     let lines = metrics.body.as_str().expect("metrics are text").lines();
@@ -31,17 +32,17 @@ pub async fn counter(admin: &str, name: &str) -> u64 {
     counted.map(|count| count.parse::<u64>().expect("a number")).next().unwrap_or_default()
 }
 
-/// Sends a request to `base` (such as `http://127.0.0.1:4000`) and reads the whole answer.
+/// Sends a request to `base` (such as `http://127.0.0.1:4000`) and reads the whole response.
 ///
 /// # Errors
-/// When nobody answers: the connection was refused or broke off.
+/// Returns an error if the connection is refused or closed before the response is complete.
 pub async fn request(
     method: &str,
     base: &str,
     path: &str,
     token: Option<&str>,
     body: impl Into<Bytes>,
-) -> Result<Answer, String> {
+) -> Result<HttpResponse, String> {
     let host = base.trim_start_matches("http://");
     let stream =
         net::Net::connect(&net::OsNet, host.parse().unwrap()).await.map_err(|e| e.to_string())?;
@@ -67,21 +68,21 @@ pub async fn request(
         .and_then(|v| v.to_str().ok())
         .unwrap_or_default()
         .to_owned();
-    Ok(Answer { status: head.status.as_u16(), content_type, body })
+    Ok(HttpResponse { status: head.status.as_u16(), content_type, body })
 }
 
-/// `GET`, which must be answered.
-pub async fn get(base: &str, path: &str, token: &str) -> Answer {
-    request("GET", base, path, Some(token), "").await.expect("an answer")
+/// Sends a `GET` request. Panics if there is no response.
+pub async fn get(base: &str, path: &str, token: &str) -> HttpResponse {
+    request("GET", base, path, Some(token), "").await.expect("the server responds")
 }
 
-/// `POST` of JSON, which must be answered.
-#[allow(clippy::needless_pass_by_value, reason = "reads better with a json! in place")]
-pub async fn post(base: &str, path: &str, token: &str, body: Value) -> Answer {
-    request("POST", base, path, Some(token), body.to_string()).await.expect("an answer")
+/// Sends a `POST` request with a JSON body. Panics if there is no response.
+#[allow(clippy::needless_pass_by_value, reason = "callers pass an inline json! value")]
+pub async fn post(base: &str, path: &str, token: &str, body: Value) -> HttpResponse {
+    request("POST", base, path, Some(token), body.to_string()).await.expect("the server responds")
 }
 
-/// The whole history of a conversation, paged.
+/// Fetches all pages of a conversation's history.
 pub async fn history(base: &str, conversation: &str, token: &str) -> Vec<Value> {
     let mut messages: Vec<Value> = Vec::new();
     loop {

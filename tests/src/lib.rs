@@ -1,14 +1,18 @@
-//! The tools of `tests/stories` and `tests/deployed`: the real program in processes of its own, on
-//! a local mesh ([`mesh`]) or as an operator deploys it ([`deployment`]); bare HTTP ([`http`]) and
-//! WebSocket ([`socket`], [`events`]) clients that share nothing with the SDK, so that the SDK's
-//! mistakes show; people who talk through the SDK while things break ([`load`]); real chat logs,
-//! replayed and checked ([`replay`]); programs at a terminal ([`terminal`]); and processes killed
-//! between two changes of their files ([`cut`]).
+//! The harness for the end-to-end tests in `tests/stories` and `tests/deployed`.
+//!
+//! - [`mesh`] and [`deployment`] run the real program in separate processes, as a local mesh or as
+//!   a production-like deployment.
+//! - [`http`], [`socket`] and [`events`] are raw protocol clients. They share no code with the SDK,
+//!   so that they can reveal its bugs.
+//! - [`load`] sends messages through the SDK while faults are injected.
+//! - [`replay`] replays and verifies real chat logs.
+//! - [`terminal`] runs a program in a pseudo-terminal.
+//! - [`cut`] kills a process between two file system modifications.
 
 #![allow(
     clippy::unwrap_used,
     clippy::missing_panics_doc,
-    reason = "this crate is tests through and through"
+    reason = "this crate contains only test code"
 )]
 
 mod chat_logs;
@@ -31,10 +35,11 @@ use std::time::{Duration, Instant};
 
 pub use chat_logs::ChatLogs;
 
-/// A story waits at most this long for anything. No story asserts a time: this only ends a hang.
+/// Default timeout for every wait in a test. It only guards against hangs, because no test asserts
+/// a duration.
 pub const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Polls until there is something, or fails with `what` after [`HANG_TIMEOUT`].
+/// Polls `look` until it returns `Some`. Panics with `what` in the message after [`HANG_TIMEOUT`].
 pub async fn eventually<T, F: Future<Output = Option<T>>>(
     what: &str,
     look: impl FnMut() -> F,
@@ -42,7 +47,7 @@ pub async fn eventually<T, F: Future<Output = Option<T>>>(
     eventually_within(HANG_TIMEOUT, what, look).await
 }
 
-/// As [`eventually`], with another timeout.
+/// Like [`eventually`], with a custom timeout.
 pub async fn eventually_within<T, F>(
     timeout: Duration,
     what: &str,
@@ -56,12 +61,12 @@ where
         if let Some(found) = look().await {
             return found;
         }
-        assert!(begun.elapsed() < timeout, "never came: {what}");
+        assert!(begun.elapsed() < timeout, "timed out waiting for: {what}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
-/// The seed for randomized tests: `HEARTH_SEED`, or 1.
+/// Returns the seed for randomized tests: `HEARTH_SEED`, or 1.
 #[must_use]
 pub fn seed() -> u64 {
     let seed = std::env::var("HEARTH_SEED").map_or(1, |seed| seed.parse().expect("a number"));
@@ -69,7 +74,7 @@ pub fn seed() -> u64 {
     seed
 }
 
-/// Whether node is installed and `tests/all` has installed the npm packages and built the
+/// Returns whether node is installed and `tests/all` has installed the npm packages and built the
 /// TypeScript SDK. Reports a skipped test if not.
 #[must_use]
 pub fn has_node() -> bool {

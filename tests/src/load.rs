@@ -1,8 +1,9 @@
-//! People who talk through a deployment while things break: in each region one writer for the group
-//! of each home, an SDK client that sends one message after the other, retries and changes edges;
-//! and in each region a watcher that sees all groups. In the end everything that was sent,
-//! acknowledged and shown, live and from every region's history, goes to the checker that the
-//! replay and the simulator use.
+//! Generates and verifies load on a deployment while faults are injected.
+//!
+//! There is one group per home region. Each region has one writer per group: an SDK client that
+//! sends messages one at a time, retries, and switches edges. Each region also has a watcher that
+//! follows all groups. At the end, all sends, acks, live events and the history of every region go
+//! to the checker that the replay and the simulator also use.
 
 mod ledger;
 
@@ -19,52 +20,51 @@ use wire::client::MessageContent;
 use wire::client::http::CreateGroup;
 use wire::{ClientMsgId, ConversationId, DeviceId, Durability, TenantId, UserId};
 
-use self::ledger::{Ledger, Wait};
+use self::ledger::{Ledger, WriterState};
 use crate::deployment::{Deployment, REGIONS};
 use crate::{eventually, eventually_within};
 
-/// A watcher that has not moved for so long asks for what it lacks, and the story fails: live
-/// delivery should have brought it.
+/// Maximum time for live delivery to bring every watcher up to date. After that, the test fails.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
-/// The last acknowledgements may take so long when everything is whole again.
+/// Maximum time to wait for the last acknowledgements once the deployment has recovered.
 const ACK_TIMEOUT: Duration = Duration::from_secs(60);
 const TENANT: &str = "demo";
 const WATCHER: &str = "watcher";
 const TOKEN_S: u64 = 3_600;
 
-/// A group, and whose home it is.
+/// A group and its home region.
 #[derive(Clone, Debug)]
 pub struct Room {
-    /// Region, from 1.
+    /// Number of the home region, starting at 1.
     pub home: usize,
-    /// Its id.
+    /// The group's conversation id.
     pub conversation: ConversationId,
 }
 
 impl Room {
-    /// As cores write it: `z1-r1-multi-region-0`.
+    /// Returns the name of the group's shard, such as `z1-r1-multi-region-0`.
     #[must_use]
     pub fn shard(&self) -> String {
         self.conversation.shard.to_string()
     }
 }
 
-/// An acknowledgement.
+/// The timing of an acknowledged message.
 #[derive(Clone, Debug)]
 pub struct Acked {
-    /// Home of the group, from 1.
+    /// Number of the group's home region, starting at 1.
     pub home: usize,
-    /// The writer's own region, from 1.
+    /// Number of the writer's region, starting at 1.
     pub from: usize,
-    /// When the writer handed it to its client.
+    /// When the writer passed the message to its client.
     pub sent: Instant,
-    /// When its client had the answer.
+    /// When the client received the acknowledgement.
     pub acked: Instant,
 }
 
-/// People who talk.
+/// A running load of writers and watchers.
 pub struct Load {
-    /// One with its home in each region.
+    /// One group per home region.
     pub rooms: Vec<Room>,
     ledger: Arc<Ledger>,
     stop: CancellationToken,
@@ -77,15 +77,15 @@ pub struct Load {
 /// The rate and kind of the messages.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
-    /// Writers in each region for each group.
+    /// Number of writers per region and group.
     pub writers: usize,
-    /// Between an acknowledgement and the next message.
+    /// Pause between an acknowledgement and the next message.
     pub pause: Duration,
     pub durability: Durability,
 }
 
 impl Default for Pace {
-    /// About 27 messages a second, or 75 if [`Pace::is_saturating`].
+    /// About 27 messages per second, or 75 if [`Pace::is_saturating`].
     fn default() -> Self {
         let pause = Duration::from_millis(if Self::is_saturating() { 100 } else { 300 });
         Self { writers: 1, pause, durability: Durability::MultiRegion }
@@ -93,8 +93,8 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// Whether `HEARTH_SATURATE=1` selects a rate at which three Cassandra servers saturate two
-    /// cores. At that rate a returning region catches up very slowly, which is a known defect.
+    /// Returns whether `HEARTH_SATURATE=1` selects a rate at which three Cassandra servers saturate
+    /// two cores. At that rate a returning region catches up very slowly, which is a known defect.
     #[must_use]
     pub fn is_saturating() -> bool {
         std::env::var("HEARTH_SATURATE").is_ok_and(|value| value == "1")
@@ -105,23 +105,23 @@ impl Pace {
 #[derive(Debug)]
 pub struct Outcome {
     pub report: Report,
-    /// All of them.
+    /// All acknowledgements.
     pub acks: Vec<Acked>,
-    /// Messages that came back, marked, from a region that was lost.
+    /// Number of messages that were salvaged from a lost region and marked as recovered.
     pub recovered: usize,
-    /// When the first of them was ordered, milliseconds since 1970; none: none of them was
-    /// acknowledged before.
+    /// When the earliest recovered message was originally sequenced, in Unix milliseconds. `None`
+    /// if none of them had been acknowledged.
     pub missing_since_ms: Option<u64>,
     pub reconnects: u64,
 }
 
 impl Load {
-    /// Makes the groups, and lets everybody talk.
+    /// Creates the groups, and starts the writers and watchers.
     ///
     /// # Panics
-    /// When the deployment does not let them.
+    /// Panics if the deployment rejects the setup.
     pub async fn start(deployment: &Deployment, pace: Pace) -> Self {
-        let people = People::new(deployment);
+        let people = ClientFactory::new(deployment);
         let ledger = Arc::new(Ledger::default());
         let mut load = Self {
             rooms: Vec::new(),
@@ -141,11 +141,11 @@ impl Load {
                     let options =
                         client::Options { read: Read::Acks, ..people.options(user.as_str(), from) };
                     let lane = u64::try_from((room.home * REGIONS.len() + from) * pace.writers + n)
-                        .expect("few lanes");
+                        .expect("the lane number fits");
                     load.ledger
                         .lock()
                         .lanes
-                        .insert(lane, Wait { home: room.home, sent_last_acked: None });
+                        .insert(lane, WriterState { home: room.home, sent_last_acked: None });
                     let writer = Writer {
                         user,
                         lane,
@@ -166,7 +166,7 @@ impl Load {
         load
     }
 
-    async fn make_rooms(&mut self, people: &People, pace: Pace) {
+    async fn make_rooms(&mut self, people: &ClientFactory, pace: Pace) {
         for home in 1..=REGIONS.len() {
             let writers = (1..=REGIONS.len())
                 .flat_map(|from| (0..pace.writers).map(move |n| writer(home, from, n)));
@@ -186,7 +186,7 @@ impl Load {
         }
     }
 
-    async fn watch(&mut self, people: &People) {
+    async fn watch(&mut self, people: &ClientFactory) {
         for (n, region) in REGIONS.iter().enumerate() {
             let options = client::Options {
                 device: DeviceId::new(format!("watch-{n}")).ok(),
@@ -198,16 +198,16 @@ impl Load {
             ));
             let (client, events) = Client::connect(options);
             for room in &self.rooms {
-                client.follow(room.conversation, 0).expect("it has just begun");
+                client.follow(room.conversation, 0).expect("a new client accepts a follow");
             }
-            client.ready().await.expect("an edge lets it in");
+            client.ready().await.expect("an edge accepts the watcher");
             self.watchers.spawn(watch(n, (*region).to_owned(), events, Arc::clone(&self.ledger)));
             self.readers.push(client);
         }
     }
 
-    /// Waits until every writer of the group of this home has sent something after `since` and got
-    /// its acknowledgement.
+    /// Waits until every writer in the group of `home` has an acknowledgement for a message sent
+    /// after `since`.
     pub async fn until_acked(&self, home: usize, since: Instant) {
         let what = format!("acknowledgements of all writers in the group of {}", REGIONS[home - 1]);
         eventually(&what, || async {
@@ -220,8 +220,8 @@ impl Load {
         .await;
     }
 
-    /// The longest that a writer in the group of this home has waited for an acknowledgement since:
-    /// what was sent before counts from `since` on.
+    /// Returns the longest wait for an acknowledgement in the group of `home` after `since`. For
+    /// messages sent earlier, the wait is measured from `since`.
     #[must_use]
     pub fn pause(&self, home: usize, since: Instant) -> Duration {
         let ledger = self.ledger.lock();
@@ -229,28 +229,29 @@ impl Load {
         waited.map(|ack| ack.acked - ack.sent.max(since)).max().unwrap_or_default()
     }
 
-    /// The number of messages acknowledged so far.
+    /// Returns the number of messages acknowledged so far.
     #[must_use]
     pub fn acked(&self) -> usize {
         self.ledger.lock().acks.len()
     }
 
-    /// Messages of this home's group that were both sent and acknowledged since.
+    /// Returns the number of acknowledged messages in the group of `home` that were sent after
+    /// `since`.
     #[must_use]
     pub fn acked_since(&self, home: usize, since: Instant) -> usize {
         self.ledger.lock().acks.iter().filter(|ack| ack.home == home && ack.sent > since).count()
     }
 
-    /// Ends the talk: every message gets its acknowledgement, every watcher sees everything, every
-    /// region's history is read. Everything must be whole again.
+    /// Stops the writers, waits for all acknowledgements and live deliveries, and reads the history
+    /// in every region. The deployment must have recovered.
     ///
     /// # Panics
-    /// When something is still missing after a minute.
+    /// Panics if an acknowledgement or delivery is still missing after a minute.
     pub async fn end(mut self) -> Outcome {
         self.stop.cancel();
         let writers = async { while self.writers.join_next().await.is_some() {} };
         if tokio::time::timeout(ACK_TIMEOUT, writers).await.is_err() {
-            panic!("messages were never acknowledged: {:?}", self.ledger.lock().troubles);
+            panic!("messages were never acknowledged: {:?}", self.ledger.lock().errors);
         }
         let conversations: Vec<_> = self.rooms.iter().map(|room| room.conversation).collect();
         let mut observers: Vec<String> = REGIONS.iter().map(|region| watcher_in(region)).collect();
@@ -268,18 +269,11 @@ impl Load {
             observers.push(observer);
         }
         // Every watcher must have seen everything in the histories.
-        eventually_within(
-            DELIVERY_TIMEOUT,
-            "everything that there is, at every watcher",
-            || async {
-                let ledger = self.ledger.lock();
-                let seen = |n: usize, of| ledger.seen.get(&(n, of)) >= ledger.heads.get(&of);
-                conversations
-                    .iter()
-                    .all(|&of| (0..REGIONS.len()).all(|n| seen(n, of)))
-                    .then_some(())
-            },
-        )
+        eventually_within(DELIVERY_TIMEOUT, "every watcher to receive all messages", || async {
+            let ledger = self.ledger.lock();
+            let seen = |n: usize, of| ledger.seen.get(&(n, of)) >= ledger.heads.get(&of);
+            conversations.iter().all(|&of| (0..REGIONS.len()).all(|n| seen(n, of))).then_some(())
+        })
         .await;
         for reader in &self.readers {
             reader.close().await;
@@ -307,25 +301,24 @@ impl Load {
 }
 
 impl Outcome {
-    /// Says in a line what came of it.
+    /// Prints a one-line summary, and asserts that the checker found no violations.
     ///
     /// # Panics
-    /// When anything was lost, doubled, reordered, or not acknowledged.
+    /// Panics if a message was lost, duplicated, reordered or not acknowledged.
     pub fn must_be_clean(&self) {
         println!("{self}");
-        // `tests/all` repeats no story that says these words.
         let is_clean = self.report.is_clean() && self.report.sent == self.report.acked;
-        assert!(is_clean, "messages came to harm: {}", self.report);
+        assert!(
+            is_clean,
+            "messages were lost, duplicated, reordered or not acknowledged: {}",
+            self.report
+        );
     }
 }
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{}; {} brought back, {} reconnects",
-            self.report, self.recovered, self.reconnects
-        )
+        write!(f, "{}; {} recovered, {} reconnects", self.report, self.recovered, self.reconnects)
     }
 }
 
@@ -337,17 +330,17 @@ fn watcher_in(region: &str) -> String {
     format!("the watcher in {region}")
 }
 
-/// The users, and their edges.
-struct People {
+/// Creates client options and tokens for the load's users.
+struct ClientFactory {
     issuer: DevIssuer,
-    /// From each region.
+    /// For each region, the edge URLs in order of preference.
     edges: Vec<Vec<String>>,
 }
 
-impl People {
+impl ClientFactory {
     fn new(deployment: &Deployment) -> Self {
-        let issuer = DevIssuer::load(&deployment.dir().join("keys"))
-            .expect("the key that was made for tests");
+        let issuer =
+            DevIssuer::load(&deployment.dir().join("keys")).expect("the development key exists");
         let edges = (1..=REGIONS.len()).map(|region| deployment.edges_from(region)).collect();
         Self { issuer, edges }
     }
@@ -363,7 +356,7 @@ impl People {
 
     fn tokens(&self, user: &str) -> Arc<dyn Tokens> {
         let issuer = self.issuer.clone();
-        let tenant = TenantId::new(TENANT).expect("a tenant of the world");
+        let tenant = TenantId::new(TENANT).expect("the tenant id is valid");
         let user = UserId::new(user).expect("a short name");
         Arc::new(move || {
             let token = issuer.issue(&tenant, &user, None, TOKEN_S, now_ms());
@@ -393,7 +386,7 @@ impl Writer {
         let (client, mut events) = Client::connect(options);
         let listening = async {
             while let Some(event) = events.next().await {
-                self.ledger.heard(self.user.as_str(), &event);
+                self.ledger.record_event(self.user.as_str(), &event);
             }
             std::future::pending::<()>().await;
         };
@@ -409,7 +402,8 @@ impl Writer {
         while !self.stop.is_cancelled() {
             n += 1;
             let body = format!("{} says {n}", self.user);
-            let id = ClientMsgId::new(format!("{}-{n}", self.user)).expect("a short id");
+            let id =
+                ClientMsgId::new(format!("{}-{n}", self.user)).expect("the message id is valid");
             let sent = self.ledger.sending(self, &id, &body);
             let payload = MessageContent::text(body);
             let acked = match client.queue(self.room.conversation, id.clone(), payload).await {
@@ -418,7 +412,7 @@ impl Writer {
             };
             match acked {
                 Ok(ack) => self.ledger.acked(self, &id, sent, &ack),
-                Err(error) => return self.ledger.trouble(format!("{}: {error}", self.user)),
+                Err(error) => return self.ledger.record_error(format!("{}: {error}", self.user)),
             }
             _ = tokio::time::timeout(self.pause, self.stop.cancelled()).await;
         }
@@ -428,7 +422,7 @@ impl Writer {
 async fn watch(watcher: usize, region: String, mut events: Events, ledger: Arc<Ledger>) {
     let name = watcher_in(&region);
     while let Some(event) = events.next().await {
-        ledger.heard(&name, &event);
+        ledger.record_event(&name, &event);
         if let Event::Message { conversation, message } = event {
             ledger.observe(&name, conversation, &message);
             let mut ledger = ledger.lock();

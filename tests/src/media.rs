@@ -1,4 +1,4 @@
-//! A bare client of the media routes, for their stories and their benchmark.
+//! A raw client for the media routes, used by their tests and benchmark.
 
 pub mod servers;
 
@@ -8,7 +8,7 @@ use hyper::{Request, Response, Uri};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 
-use crate::http::{self, Answer};
+use crate::http::{self, HttpResponse};
 use crate::mesh::Mesh;
 use crate::{HANG_TIMEOUT, eventually, eventually_within};
 
@@ -24,8 +24,8 @@ impl User {
         Self { edge: mesh.edge(region), token: mesh.token_of(tenant, name) }
     }
 
-    /// Repeats the request while the answer is 503, as a client does.
-    pub async fn ask(&self, method: &str, path: &str, body: Value) -> Answer {
+    /// Sends a request, and retries on 503 as a client would.
+    pub async fn ask(&self, method: &str, path: &str, body: Value) -> HttpResponse {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         eventually(path, || async {
             let answer = http::request(method, &self.edge, path, Some(&self.token), body.clone());
@@ -34,36 +34,36 @@ impl User {
         .await
     }
 
-    /// The body of an answer that must be a success.
+    /// Sends a request that must succeed, and returns the response body.
     pub async fn must(&self, method: &str, path: &str, body: Value) -> Value {
         let answer = self.ask(method, path, body).await;
         assert!(answer.status < 300, "{method} {path}: {answer:?}");
         answer.body
     }
 
-    /// The media id and the `upload`.
+    /// Announces an upload, and returns the media id and the `upload` object.
     pub async fn announce(&self, query: &str, declared: Value) -> (String, Value) {
         let created = self.must("POST", &format!("/v1/media{query}"), declared).await;
         (created["media_id"].as_str().unwrap().to_owned(), created["upload"].clone())
     }
 
-    /// Announces a file and sends its bytes. Returns its id.
+    /// Announces a file and uploads its content. Returns the media id.
     pub async fn put(&self, content: &[u8]) -> String {
         let (id, upload) = self.announce("", declared(content.len())).await;
         put(&upload["url"], content).await;
         id
     }
 
-    /// Completes an upload and waits for the verdict.
+    /// Completes an upload and waits for the scan result.
     pub async fn complete(&self, id: &str) -> Value {
-        eventually_within(3 * HANG_TIMEOUT, "a verdict", || async {
+        eventually_within(3 * HANG_TIMEOUT, "the scan result", || async {
             let media = self.must("POST", &format!("/v1/media/{id}/complete"), Value::Null).await;
             (media["state"] != "scanning").then_some(media)
         })
         .await
     }
 
-    /// The id of a ready file.
+    /// Uploads a file, waits until it is ready, and returns its id.
     pub async fn upload(&self, content: &[u8]) -> String {
         let id = self.put(content).await;
         let media = self.complete(&id).await;
@@ -71,7 +71,7 @@ impl User {
         id
     }
 
-    pub async fn show(&self, id: &str) -> Answer {
+    pub async fn show(&self, id: &str) -> HttpResponse {
         self.ask("GET", &format!("/v1/media/{id}"), Value::Null).await
     }
 
@@ -83,13 +83,14 @@ impl User {
     }
 }
 
-/// Name and type say PNG, whatever the content is.
+/// Returns an upload announcement whose name and type claim PNG, regardless of the content.
 #[must_use]
 pub fn declared(bytes: usize) -> Value {
     json!({"name": "lamp ä.png", "content_type": "image/png", "bytes": bytes})
 }
 
-/// Content of no known type. Its period is a prime, so parts in the wrong order show.
+/// Returns content of no known file type. It repeats with a prime period, so that misordered parts
+/// are detected.
 #[must_use]
 pub fn filler(bytes: usize) -> Vec<u8> {
     let period: Vec<u8> = (0..251).rev().collect();
@@ -98,28 +99,29 @@ pub fn filler(bytes: usize) -> Vec<u8> {
     content
 }
 
-/// The bytes of one entry of `upload.parts`.
+/// Returns the bytes for one entry of `upload.parts`.
 #[must_use]
 pub fn slice<'a>(content: &'a [u8], part: &Value) -> &'a [u8] {
     let [offset, bytes] = ["offset", "bytes"].map(|name| part[name].as_u64().unwrap() as usize);
     &content[offset..offset + bytes]
 }
 
-/// A `PUT` that must succeed.
+/// Sends a `PUT` request that must succeed.
 pub async fn put(url: &Value, content: &[u8]) {
     let response =
         fetch("PUT", url, &[("content-type", "application/octet-stream")], content).await;
     assert_eq!(response.status(), 200, "{response:?}");
 }
 
-/// A request to a signed URL, without a token. Repeats it after a 5xx or a broken connection.
+/// Sends a request to a signed URL, without a token. Retries after a 5xx response or a connection
+/// error.
 pub async fn fetch(
     method: &str,
     url: &Value,
     headers: &[(&str, &str)],
     body: &[u8],
 ) -> Response<Bytes> {
-    eventually("an answer to a signed URL", || async {
+    eventually("a response from a signed URL", || async {
         let (stream, host, path) = connect(url).await;
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.ok()?;
@@ -134,7 +136,8 @@ pub async fn fetch(
     .await
 }
 
-/// A connection to a URL's host; the host; and the path with its query.
+/// Connects to the host of a URL. Returns the connection, the host, and the path including the
+/// query.
 pub async fn connect(url: &Value) -> (net::Stream, String, String) {
     let url: Uri = url.as_str().expect("a URL").parse().unwrap();
     let host = url.authority().unwrap().to_string();

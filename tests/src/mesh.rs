@@ -1,4 +1,4 @@
-//! `hearth up` and the other commands, as processes.
+//! Runs `hearth up` and the other commands as child processes.
 
 use std::ffi::OsString;
 use std::io::{BufRead as _, BufReader};
@@ -9,31 +9,33 @@ use std::sync::OnceLock;
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// The program, built as the tests are; or the one that `HEARTH_BIN` names.
+/// Returns the path of the `hearth` binary: `HEARTH_BIN` if set, and otherwise a build with the
+/// same profile as the tests.
 ///
-/// `cargo test --workspace` has built it: this only finds that out. It asks for the whole workspace
-/// and for a test, because cargo then resolves the features of every dependency as the tests have
-/// them, and builds none of them twice.
+/// After `cargo test --workspace` the binary is already up to date, so the build is a no-op. The
+/// build selects the whole workspace and a test target, so that cargo resolves dependency features
+/// as it did for the tests and compiles nothing twice.
 pub fn hearth() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
     PROGRAM.get_or_init(|| {
         if let Some(given) = std::env::var_os("HEARTH_BIN") {
             return given.into();
         }
-        let this = std::env::current_exe().expect("a path of this test");
-        // target/PROFILE/deps/NAME for tests, target/PROFILE/NAME for programs.
+        let this = std::env::current_exe().expect("the test binary has a path");
+        // The path is target/PROFILE/deps/NAME for tests, and target/PROFILE/NAME for binaries.
         let profile_dir =
             this.ancestors().skip(1).find(|dir| !dir.ends_with("deps")).expect("a folder");
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(["build", "--quiet", "--features", "hearth/full"]);
         if profile_dir.file_name().is_some_and(|name| name == "release") {
-            // Benches measure the program as it is released.
+            // Benchmarks measure the release build.
             cargo.args(["--release", "--package", "hearth", "--bin", "hearth"]);
         } else {
             cargo.args(["--workspace", "--bin", "hearth", "--test", "program"]);
         }
-        // What cargo tells this test of its crate is part of what `ring` was built for: were it handed
-        // on, `ring` and all that stands on it would be built anew.
+        // Remove the variables that cargo sets for this test's crate. They are part of the build
+        // fingerprint of `ring`, so passing them on would rebuild `ring` and everything that
+        // depends on it.
         let of_this_crate = |name: &OsString| {
             name.to_str()
                 .is_some_and(|it| it.starts_with("CARGO_PKG_") || it.starts_with("CARGO_MANIFEST_"))
@@ -42,12 +44,12 @@ pub fn hearth() -> &'static Path {
             cargo.env_remove(name);
         }
         let built = cargo.current_dir(env!("CARGO_MANIFEST_DIR")).status().expect("cargo runs");
-        assert!(built.success(), "hearth does not build");
+        assert!(built.success(), "failed to build hearth");
         profile_dir.join("hearth")
     })
 }
 
-/// The text of a shipped world, with limits that no test reaches.
+/// Returns the text of a shipped world, with limits that no test reaches.
 #[must_use]
 pub fn load_world(name: &str) -> String {
     let (_, text) =
@@ -68,32 +70,31 @@ pub fn load_world(name: &str) -> String {
     text.replace("[[tenant]]\n", &format!("[[tenant]]\n{limits}"))
 }
 
-/// A mesh of its own data folder; killed when dropped.
+/// A local mesh with its own data directory. It is killed when dropped.
 pub struct Mesh {
     up: Option<Child>,
     dir: TempDir,
     args: Vec<String>,
-    /// Settings that were written for this mesh alone.
+    /// Temporary configuration files for this mesh.
     files: Vec<tempfile::NamedTempFile>,
-    /// The ready line.
+    /// The JSON line that `hearth up` prints when it is ready.
     pub ready: Value,
 }
 
 impl Mesh {
-    /// The default world.
+    /// Starts the default world.
     #[must_use]
     pub fn up() -> Self {
         Self::up_with(&[])
     }
 
-    /// A shipped world whose users may ask as much as they like, for tests that send as fast as
-    /// they can.
+    /// Starts a shipped world with very high rate limits, for tests that send as fast as possible.
     #[must_use]
     pub fn for_load(world: &str) -> Self {
         Self::for_load_with(world, &[])
     }
 
-    /// As [`Mesh::for_load`], with further arguments of `hearth up`.
+    /// Like [`Mesh::for_load`], with additional arguments for `hearth up`.
     #[must_use]
     pub fn for_load_with(world: &str, args: &[&str]) -> Self {
         let file = tempfile::NamedTempFile::new().expect("a file");
@@ -104,25 +105,26 @@ impl Mesh {
         mesh
     }
 
-    /// As [`Mesh::for_load`] of three regions, with this text as its `services.toml`.
+    /// Like [`Mesh::for_load`] for three regions, with `services` as the content of
+    /// `services.toml`.
     #[must_use]
     pub fn with_services(services: &str) -> Self {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(file.path(), services).expect("the services' settings");
+        std::fs::write(file.path(), services).expect("failed to write services.toml");
         let args = ["--services", file.path().to_str().expect("UTF-8")];
         let mut mesh = Self::for_load_with("three-regions", &args);
         mesh.files.push(file);
         mesh
     }
 
-    /// With further arguments of `hearth up`.
+    /// Starts a mesh with additional arguments for `hearth up`.
     #[must_use]
     pub fn up_with(args: &[&str]) -> Self {
         let args = args.iter().map(ToString::to_string).collect();
         Self::started(tempfile::tempdir().expect("a folder"), args)
     }
 
-    /// The default world, on this folder.
+    /// Starts the default world in `dir`.
     #[must_use]
     pub fn up_on(dir: TempDir) -> Self {
         Self::started(dir, Vec::new())
@@ -134,9 +136,9 @@ impl Mesh {
         mesh
     }
 
-    /// Starts it again on the same data.
+    /// Starts the mesh on its existing data directory.
     pub fn start(&mut self) {
-        assert!(self.up.is_none(), "it runs");
+        assert!(self.up.is_none(), "the mesh is already running");
         let mut up = Command::new(hearth())
             .args(["up", "--json", "--data"])
             .arg(self.dir.path())
@@ -146,52 +148,53 @@ impl Mesh {
             .spawn()
             .expect("hearth up starts");
         let mut line = String::new();
-        BufReader::new(up.stdout.take().expect("it is piped"))
+        BufReader::new(up.stdout.take().expect("the stream is piped"))
             .read_line(&mut line)
-            .expect("a ready line");
+            .expect("failed to read the ready line");
         self.ready = serde_json::from_str(&line).unwrap_or_else(|_| panic!("not ready: {line:?}"));
         self.up = Some(up);
     }
 
-    /// SIGKILL: nobody is told.
+    /// Kills the mesh with SIGKILL, without notifying clients.
     pub fn kill_9(&mut self) {
-        let mut up = self.up.take().expect("it runs");
-        up.kill().expect("a signal");
-        up.wait().expect("its end");
+        let mut up = self.up.take().expect("the mesh is running");
+        up.kill().expect("failed to kill the process");
+        up.wait().expect("failed to wait for the process");
     }
 
-    /// SIGTERM, and waits for the end in order.
+    /// Sends SIGTERM and waits for a graceful shutdown.
     pub fn end(&mut self) {
-        let mut up = self.up.take().expect("it runs");
+        let mut up = self.up.take().expect("the mesh is running");
         let sent = Command::new("kill").arg(up.id().to_string()).status().expect("kill runs");
         assert!(sent.success());
-        let status = up.wait().expect("its end");
-        assert!(status.success(), "hearth up ended with {status}");
+        let status = up.wait().expect("failed to wait for the process");
+        assert!(status.success(), "hearth up exited with {status}");
     }
 
-    /// Its process.
+    /// Returns the process id.
     #[must_use]
     pub fn pid(&self) -> u32 {
-        self.up.as_ref().expect("it runs").id()
+        self.up.as_ref().expect("the mesh is running").id()
     }
 
-    /// Memory of the process that no file backs, bytes.
+    /// Returns the anonymous resident memory of the process, in bytes.
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
         let id = self.pid();
-        let status = std::fs::read_to_string(format!("/proc/{id}/status")).expect("it runs");
+        let status =
+            std::fs::read_to_string(format!("/proc/{id}/status")).expect("the mesh is running");
         let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
         let kib = line.and_then(|line| line.trim().trim_end_matches(" kB").parse::<u64>().ok());
-        kib.expect("Linux says it") * 1024
+        kib.expect("Linux reports RssAnon") * 1024
     }
 
-    /// The data folder.
+    /// Returns the data directory.
     #[must_use]
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
 
-    /// The regions in whose folders a file holds this text.
+    /// Returns the regions whose directories have a file that contains `text`.
     #[must_use]
     pub fn regions_holding(&self, text: &str) -> Vec<String> {
         let holds = |region: &String| {
@@ -202,13 +205,13 @@ impl Mesh {
         self.regions().into_iter().filter(holds).collect()
     }
 
-    /// The URL of a region's edge.
+    /// Returns the URL of a region's edge.
     #[must_use]
     pub fn edge(&self, region: &str) -> String {
         self.url(region, "edge")
     }
 
-    /// The URL of a region's admin listener.
+    /// Returns the URL of a region's admin listener.
     #[must_use]
     pub fn admin(&self, region: &str) -> String {
         self.url(region, "admin")
@@ -216,19 +219,21 @@ impl Mesh {
 
     fn url(&self, region: &str, of: &str) -> String {
         let regions = self.ready["regions"].as_array().expect("regions");
-        let region =
-            regions.iter().find(|found| found["name"] == region).expect("a region of this world");
+        let region = regions
+            .iter()
+            .find(|found| found["name"] == region)
+            .expect("the region exists in this world");
         region[of].as_str().expect("a URL").to_owned()
     }
 
-    /// The names of the regions, in the order of the world.
+    /// Returns the region names, in the order of the world file.
     #[must_use]
     pub fn regions(&self) -> Vec<String> {
         let regions = self.ready["regions"].as_array().expect("regions");
         regions.iter().map(|region| region["name"].as_str().expect("a name").to_owned()).collect()
     }
 
-    /// A command on this mesh, not started.
+    /// Builds a `hearth` command for this mesh, without starting it.
     #[must_use]
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(hearth());
@@ -236,13 +241,13 @@ impl Mesh {
         command
     }
 
-    /// Runs a command on this mesh to its end. Blocks.
+    /// Runs a command against this mesh, and blocks until it exits.
     #[must_use]
     pub fn run(&self, args: &[&str]) -> Output {
         self.command(args).output().expect("hearth runs")
     }
 
-    /// Runs a command that must succeed; its stdout. Blocks.
+    /// Runs a command that must succeed, and returns its stdout. Blocks until it exits.
     pub fn must(&self, args: &[&str]) -> String {
         let output = self.run(args);
         let stderr = String::from_utf8_lossy(&output.stderr);
@@ -250,19 +255,19 @@ impl Mesh {
         String::from_utf8(output.stdout).expect("UTF-8")
     }
 
-    /// An identity token of the first tenant.
+    /// Issues an identity token for a user of the first tenant.
     #[must_use]
     pub fn token(&self, user: &str) -> String {
         self.must(&["token", "--user", user]).trim().to_owned()
     }
 
-    /// An identity token of a tenant.
+    /// Issues an identity token for a user of `tenant`.
     #[must_use]
     pub fn token_of(&self, tenant: &str, user: &str) -> String {
         self.token_with_roles(tenant, user, &[])
     }
 
-    /// An identity token of a user with these roles in the tenant.
+    /// Issues an identity token for a user with `roles` in `tenant`.
     #[must_use]
     pub fn token_with_roles(&self, tenant: &str, user: &str, roles: &[&str]) -> String {
         let mut args = vec!["token", "--user", user, "--tenant", tenant];

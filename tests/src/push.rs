@@ -1,4 +1,5 @@
-//! The far end of pushes: the programs of `tests/services/push/receivers`, and what they received.
+//! Runs the push receivers in `tests/services/push/receivers`, and collects the notifications that
+//! they receive.
 
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
@@ -11,9 +12,9 @@ use tempfile::TempDir;
 
 use crate::{HANG_TIMEOUT, eventually_within, http};
 
-/// A Web Push service and an FCM server; on request also Firefox and an APNs server.
+/// A Web Push service and an FCM server. Firefox and an APNs server can be started on demand.
 pub struct Receivers {
-    /// Each ends when its standard input closes, so none outlives a test that is killed.
+    /// Each program exits when its stdin closes, so none outlives a test that is killed.
     programs: Vec<Child>,
     dir: TempDir,
     ready: Value,
@@ -21,7 +22,8 @@ pub struct Receivers {
 }
 
 impl Receivers {
-    /// None when this machine lacks node, or one of the programs that the caller `needs`.
+    /// Starts the receivers. Returns `None` if node or one of the programs in `needs` is not
+    /// installed.
     #[must_use]
     pub fn start(needs: &[&str]) -> Option<Self> {
         if !crate::has_node() {
@@ -30,7 +32,7 @@ impl Receivers {
         let path = std::env::var_os("PATH").unwrap_or_default();
         for program in ["openssl"].iter().chain(needs) {
             if !std::env::split_paths(&path).any(|dir| dir.join(program).exists()) {
-                test_cluster::skip(&format!("stories of push need `{program}`"));
+                test_cluster::skip(&format!("the push tests require `{program}`"));
                 return None;
             }
         }
@@ -41,7 +43,7 @@ impl Receivers {
         Some(this)
     }
 
-    /// Starts pushy's mock server. Returns its section of the services file.
+    /// Starts pushy's mock APNs server, and returns the matching section of the services file.
     pub fn start_apns(&mut self) -> String {
         let jars = fetch(
             "pom.xml",
@@ -57,13 +59,14 @@ impl Receivers {
         )
     }
 
-    /// Firefox subscribes with this VAPID key. Returns the subscription.
+    /// Starts Firefox, subscribes with this VAPID key, and returns the subscription.
     pub async fn start_firefox(&self, vapid: &str) -> Value {
         self.ask(&format!("/firefox/{vapid}"), Value::Null).await;
         self.wait_for("subscription", |_| true).await["payload"].take()
     }
 
-    /// Google's library sends to the token `from-firebase`. Blocks.
+    /// Sends a notification to the token `from-firebase` with Google's own library. Blocks until it
+    /// is sent.
     pub fn send_by_firebase(&self, conversation: &str, tag: &str) {
         let install =
             "python3 -m venv . && bin/pip install -q --no-deps --no-compile -r requirements.txt";
@@ -73,7 +76,7 @@ impl Receivers {
         must(python.args([self.url(), conversation, tag]));
     }
 
-    /// The sections `[egress]` and `[push.fcm]`, with FCM under this path of the server.
+    /// Returns the `[egress]` and `[push.fcm]` sections, with FCM at `fcm_path` on the server.
     #[must_use]
     pub fn services(&self, fcm_path: &str) -> String {
         format!(
@@ -85,7 +88,7 @@ impl Receivers {
         )
     }
 
-    /// Over TLS, with HTTP/2.
+    /// Returns the URL of the server's HTTP/2 over TLS endpoint.
     #[must_use]
     pub fn url(&self) -> &str {
         self.ready["tls"].as_str().unwrap()
@@ -96,25 +99,27 @@ impl Receivers {
         self.dir.path().join(name)
     }
 
-    /// The registration of a browser. An address that begins with `dead` is gone, at FCM too.
+    /// Returns a Web Push registration. Addresses that start with `dead` are reported as expired,
+    /// also by the FCM server.
     #[must_use]
     pub fn browser(&self, address: &str) -> Value {
         let endpoint = format!("{}/push/{address}", self.url());
         json!({"provider": "webpush", "subscription": {"endpoint": endpoint, "keys": self.ready["keys"]}})
     }
 
-    /// From now on pushes to the address get this answer. Status 0: they get none.
+    /// Sets the response to future pushes to `address`. With status 0, the server does not respond.
     pub async fn answer(&self, address: &str, status: u16, retry_after_s: u64) {
         let answer = json!({"status": status, "headers": {"retry-after": retry_after_s}});
         self.ask(&format!("/answer/{address}"), answer).await;
     }
 
-    /// Counts the requests below the path `/sink`.
+    /// Returns the number of requests to paths under `/sink`.
     pub async fn sunk(&self) -> u64 {
         self.ask("/sink", Value::Null).await.as_u64().unwrap()
     }
 
-    /// All attempts so far. Fails when any request broke a provider's rules.
+    /// Returns all push attempts to `address` so far. Panics if any request violated a provider's
+    /// rules.
     #[must_use]
     pub fn sent_to(&self, address: &str) -> Vec<Value> {
         let received = self.received.lock().unwrap();
@@ -122,7 +127,8 @@ impl Receivers {
         received.iter().filter(|push| push["to"] == address).cloned().collect()
     }
 
-    /// The first attempt that fits. The deadline allows for Firefox's start on a busy machine.
+    /// Waits for the first attempt that satisfies `fits`. The timeout allows for Firefox to start
+    /// on a busy machine.
     pub async fn wait_for(&self, address: &str, fits: impl Fn(&Value) -> bool) -> Value {
         let look = || async { self.sent_to(address).into_iter().find(&fits) };
         eventually_within(2 * HANG_TIMEOUT, &format!("a push to {address}"), look).await
@@ -134,7 +140,8 @@ impl Receivers {
         answer.body
     }
 
-    /// Returns the program's first line, and collects the others.
+    /// Starts a program and returns its first line of output. Later lines are collected in the
+    /// background.
     fn spawn(&mut self, command: &mut Command) -> Value {
         command.current_dir(self.dir.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut program = command.spawn().unwrap();
@@ -150,7 +157,7 @@ impl Receivers {
 impl Drop for Receivers {
     fn drop(&mut self) {
         for program in &mut self.programs {
-            // This closes its standard input first.
+            // `wait` closes the program's stdin first.
             let _ = program.wait();
         }
     }
@@ -160,7 +167,7 @@ fn source(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("services/push/receivers").join(name)
 }
 
-/// Installs the packages of a manifest under `target`, once for each version of it.
+/// Installs the packages of a manifest under `target`. Reinstalls only when the manifest changes.
 fn fetch(manifest: &str, install: &str) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("target").join("push");
     fs::create_dir_all(&root).unwrap();

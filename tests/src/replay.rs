@@ -1,10 +1,12 @@
-//! `hearth replay` as a process, watched while it runs.
+//! Runs `hearth replay` as a child process and tracks its progress.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
 use std::process::{Child, Output, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
+
+use parking_lot::Mutex;
 
 use crate::eventually;
 use crate::mesh::Mesh;
@@ -19,26 +21,26 @@ pub struct Replay {
 /// The progress of a replay.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Progress {
-    /// Messages that the mesh has acknowledged.
+    /// Number of messages that the mesh has acknowledged.
     pub acked: u64,
-    /// Messages of all logs. 0 until the replay has told.
+    /// Total number of messages in all logs, or 0 until the replay has reported it.
     pub planned: u64,
 }
 
 impl Replay {
-    /// Starts one.
+    /// Starts replaying `logs`.
     #[must_use]
     pub fn start(mesh: &Mesh, logs: &[PathBuf]) -> Self {
         let mut command = mesh.command(&["replay", "--json"]);
         let piped = command.args(logs).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = piped.spawn().expect("hearth replay starts");
-        let lines = BufReader::new(process.stderr.take().expect("it is piped"));
+        let lines = BufReader::new(process.stderr.take().expect("the stream is piped"));
         let progress = Arc::new(Mutex::new(Progress::default()));
         let told = Arc::clone(&progress);
         let reader = thread::spawn(move || {
             for line in lines.lines().map_while(Result::ok) {
                 match Progress::read(&line) {
-                    Some(now) => *told.lock().unwrap_or_else(PoisonError::into_inner) = now,
+                    Some(now) => *told.lock() = now,
                     None => eprintln!("{line}"),
                 }
             }
@@ -48,13 +50,14 @@ impl Replay {
 
     #[must_use]
     pub fn progress(&self) -> Progress {
-        *self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.progress.lock()
     }
 
-    /// Waits until this many percent of all messages are acknowledged. Then some are still to come.
+    /// Waits until `percent` of all messages are acknowledged, while the replay is still running.
     ///
     /// # Panics
-    /// When that takes too long; and when the replay is over, because then nothing is tested.
+    /// Panics on timeout, or if the replay has already finished, because the test would then be
+    /// meaningless.
     pub async fn until_acked(&mut self, percent: u64) -> Progress {
         let now = eventually(&format!("{percent} % acknowledged"), || async {
             let now = self.progress();
@@ -66,30 +69,31 @@ impl Replay {
     }
 
     /// # Panics
-    /// When the replay is over.
+    /// Panics if the replay has finished.
     pub fn assert_running(&mut self) {
         let Progress { acked, planned } = self.progress();
-        let ended = self.process.try_wait().expect("its state");
+        let ended = self.process.try_wait().expect("failed to query the process status");
         assert!(
             ended.is_none() && acked < planned,
-            "the replay was over too early to test anything: {acked} of {planned} acknowledged, {ended:?}"
+            "the replay finished too early to test anything: {acked} of {planned} \
+             acknowledged, {ended:?}"
         );
     }
 
-    /// Waits for its end. Blocks.
+    /// Blocks until the replay exits, and returns its output.
     ///
     /// # Panics
-    /// When it cannot be read.
+    /// Panics if the output cannot be read.
     #[must_use]
     pub fn end(self) -> Output {
-        let output = self.process.wait_with_output().expect("its end");
-        self.reader.join().expect("its lines were read");
+        let output = self.process.wait_with_output().expect("failed to wait for the process");
+        self.reader.join().expect("the reader thread does not panic");
         output
     }
 }
 
 impl Progress {
-    /// Reads "replay: 12 of 300 messages acknowledged".
+    /// Parses a line such as "replay: 12 of 300 messages acknowledged".
     fn read(line: &str) -> Option<Self> {
         let (acked, rest) = line.strip_prefix("replay: ")?.split_once(" of ")?;
         let (planned, _) = rest.split_once(' ')?;

@@ -1,6 +1,7 @@
-//! Faults drawn from a seed, one after the other, on a deployment under load: kills, pauses and
-//! cuts, for as long as one wants. What is drawn depends on the seed alone; what it meets does not,
-//! so a seed is a way to begin the search and no proof that it ends the same.
+//! Injects a sequence of random faults (kills, pauses and partitions) into a deployment under load.
+//!
+//! The seed determines the faults but not the timing of the system. Reusing a seed is a good start
+//! for reproducing a failure, but does not guarantee the same outcome.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,50 +15,51 @@ use test_cluster::Network;
 use crate::deployment::{Deployment, REGIONS};
 use crate::load::{Load, Outcome, Pace};
 
-/// A fault lasts between these: shorter and longer than detection.
+/// Range of fault durations. It covers faults that are shorter and longer than the failure
+/// detection time.
 const FAULT_MS: std::ops::Range<u64> = 500..9_000;
-/// Then so long until the next one.
+/// Range of pauses between two faults.
 const CALM_MS: std::ops::Range<u64> = 500..4_000;
-/// After so many faults everything has to become whole before the next one.
-const MEND_EVERY: usize = 10;
+/// After this many faults, the deployment must recover fully before the next one.
+const REPAIR_EVERY: usize = 10;
 
-/// When it is enough.
+/// The stop condition.
 #[derive(Clone, Copy, Debug)]
 pub enum Until {
-    /// So many faults.
+    /// Stop after this many faults.
     Faults(usize),
-    /// The fault after this time is the last.
+    /// Stop after the fault during which this time elapses.
     Elapsed(Duration),
 }
 
-/// A fault. It is undone after a while.
+/// A temporary fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Fault {
-    /// SIGKILL of a node, by its place.
+    /// Sends SIGKILL to the node with this index.
     Kill(usize),
-    /// SIGSTOP of a node.
+    /// Sends SIGSTOP to a node.
     Pause(usize),
-    /// SIGTERM of a node.
+    /// Sends SIGTERM to a node.
     End(usize),
-    /// SIGKILL of all nodes of a region.
+    /// Sends SIGKILL to all nodes of a region.
     KillRegion(usize),
-    /// SIGSTOP of all nodes of a region.
+    /// Sends SIGSTOP to all nodes of a region.
     PauseRegion(usize),
-    /// SIGKILL of a region's server of the store.
+    /// Sends SIGKILL to a region's store server.
     KillServer(usize),
-    /// SIGSTOP of it.
+    /// Sends SIGSTOP to a region's store server.
     PauseServer(usize),
-    /// Nothing passes between two regions.
+    /// Partitions two regions from each other.
     Cut(usize, usize, Network),
-    /// A region is cut off.
+    /// Partitions a region from all others.
     Isolate(usize),
 }
 
 /// The number of faults of each kind.
 #[derive(Debug, Default)]
-pub struct Done(BTreeMap<&'static str, usize>);
+pub struct FaultCounts(BTreeMap<&'static str, usize>);
 
-impl fmt::Display for Done {
+impl fmt::Display for FaultCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let total: usize = self.0.values().sum();
         write!(f, "{total} faults")?;
@@ -68,15 +70,15 @@ impl fmt::Display for Done {
     }
 }
 
-/// Draws and does faults until it is enough, mends everything, and gives what came of the load.
-/// Says on stdout what it does.
+/// Injects faults until the stop condition is met, repairs the deployment, and returns the fault
+/// counts and the outcome of the load. Prints each fault to stdout.
 ///
 /// # Panics
-/// When the deployment does not become whole again, or a message is never acknowledged.
-pub async fn run(deployment: &Deployment, seed: u64, until: Until) -> (Done, Outcome) {
+/// Panics if the deployment does not recover, or if a message is never acknowledged.
+pub async fn run(deployment: &Deployment, seed: u64, until: Until) -> (FaultCounts, Outcome) {
     let mut rng = SmallRng::seed_from_u64(seed);
     let load = Load::start(deployment, Pace::default()).await;
-    let (begun, mut done, mut n) = (Instant::now(), Done::default(), 0);
+    let (begun, mut done, mut n) = (Instant::now(), FaultCounts::default(), 0);
     let enough = |n| match until {
         Until::Faults(faults) => n >= faults,
         Until::Elapsed(time) => begun.elapsed() >= time,
@@ -96,16 +98,16 @@ pub async fn run(deployment: &Deployment, seed: u64, until: Until) -> (Done, Out
         fault.end(deployment);
         *done.0.entry(fault.kind()).or_default() += 1;
         tokio::time::sleep(calm).await;
-        if n.is_multiple_of(MEND_EVERY) {
-            deployment.mend().await;
+        if n.is_multiple_of(REPAIR_EVERY) {
+            deployment.repair().await;
             println!(
-                "{:>7.1} s        whole again; {} messages acknowledged",
+                "{:>7.1} s        recovered; {} messages acknowledged",
                 begun.elapsed().as_secs_f64(),
                 load.acked()
             );
         }
     }
-    deployment.mend().await;
+    deployment.repair().await;
     (done, load.end().await)
 }
 
@@ -115,7 +117,7 @@ fn draw(rng: &mut SmallRng, deployment: &Deployment) -> Fault {
     let other = (region + rng.random_range(0..REGIONS.len() - 1)) % REGIONS.len() + 1;
     let network = *[Network::Mesh, Network::Store].choose(rng).expect("two");
     loop {
-        // Out of a hundred.
+        // The ranges are percentages.
         let fault = match rng.random_range(0..100) {
             0..30 => Fault::Kill(node),
             30..55 => Fault::Pause(node),
@@ -137,7 +139,7 @@ impl Fault {
     fn is_possible(&self, deployment: &Deployment) -> bool {
         match self {
             Self::KillServer(region) | Self::PauseServer(region) => {
-                deployment.cluster.nodes[region - 1].is_ours()
+                deployment.cluster.nodes[region - 1].is_managed()
             }
             Self::Cut(..) | Self::Isolate(_) => deployment.hosts.has_namespaces(),
             _ => true,
@@ -148,13 +150,13 @@ impl Fault {
         match self {
             Self::Kill(_) => "kills of a node",
             Self::Pause(_) => "pauses of a node",
-            Self::End(_) => "restarts in order",
+            Self::End(_) => "graceful restarts",
             Self::KillRegion(_) => "kills of a region's nodes",
             Self::PauseRegion(_) => "pauses of a region's nodes",
-            Self::KillServer(_) => "kills of a server of the store",
-            Self::PauseServer(_) => "pauses of a server of the store",
-            Self::Cut(..) => "cuts between two regions",
-            Self::Isolate(_) => "regions cut off",
+            Self::KillServer(_) => "kills of a store server",
+            Self::PauseServer(_) => "pauses of a store server",
+            Self::Cut(..) => "partitions between two regions",
+            Self::Isolate(_) => "isolated regions",
         }
     }
 
@@ -170,7 +172,7 @@ impl Fault {
             Self::KillServer(n) => format!("SIGKILL the store's server of {}", region(n)),
             Self::PauseServer(n) => format!("SIGSTOP the store's server of {}", region(n)),
             Self::Cut(a, b, network) => {
-                format!("cut of {network:?} between {} and {}", region(a), region(b))
+                format!("partition of {network:?} between {} and {}", region(a), region(b))
             }
             Self::Isolate(n) => format!("{} is cut off", region(n)),
         }
@@ -178,7 +180,7 @@ impl Fault {
 
     fn begin(&self, deployment: &Deployment) {
         match *self {
-            // A node that came up just now may still be on its way down again.
+            // A node that was just restarted may have exited again.
             Self::Kill(n) if deployment.nodes[n].is_alive() => deployment.nodes[n].kill(),
             Self::Pause(n) if deployment.nodes[n].is_alive() => deployment.nodes[n].pause(),
             Self::End(n) if deployment.nodes[n].is_alive() => deployment.nodes[n].end(),

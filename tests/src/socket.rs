@@ -1,4 +1,4 @@
-//! A session over a bare WebSocket.
+//! A session over a raw WebSocket.
 
 use std::collections::VecDeque;
 
@@ -10,47 +10,47 @@ use tokio_tungstenite::{WebSocketStream, client_async};
 
 use crate::HANG_TIMEOUT;
 
-/// A frame, or the close, of a WebSocket.
+/// A frame or close event received on a WebSocket.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Got {
-    /// A frame.
+pub enum Received {
+    /// A JSON frame.
     Frame(Value),
-    /// The end, with its close code if one was sent.
+    /// The connection was closed, with the close code if one was sent.
     Closed(Option<u16>),
 }
 
-/// A session, after the upgrade.
+/// A session on an upgraded connection.
 pub struct Socket {
     stream: WebSocketStream<net::Stream>,
-    /// Frames that were read while another was looked for.
-    put_by: VecDeque<Value>,
+    /// Frames that were skipped while waiting for a specific frame.
+    skipped: VecDeque<Value>,
     /// The subprotocol that the server selected.
     pub protocol: Option<String>,
 }
 
-/// The refusal of an upgrade.
+/// A rejected WebSocket upgrade.
 #[derive(Debug)]
 pub struct Refused {
     pub status: u16,
-    /// The problem.
+    /// The problem details in the response body.
     pub body: Value,
-    /// Its `Retry-After`.
+    /// The `Retry-After` header.
     pub retry_after: Option<String>,
 }
 
 impl Socket {
-    /// Upgrades with the token in the header.
+    /// Opens a WebSocket with the token in the `Authorization` header.
     ///
     /// # Errors
-    /// When the server refuses.
+    /// Returns an error if the server rejects the upgrade.
     pub async fn open(base: &str, token: &str) -> Result<Self, Refused> {
         Self::open_with(base, &[("authorization", &format!("Bearer {token}"))]).await
     }
 
-    /// Upgrades with these headers.
+    /// Opens a WebSocket with these request headers.
     ///
     /// # Errors
-    /// When the server refuses.
+    /// Returns an error if the server rejects the upgrade.
     pub async fn open_with(base: &str, headers: &[(&'static str, &str)]) -> Result<Self, Refused> {
         let host = base.trim_start_matches("http://");
         let nobody =
@@ -66,7 +66,7 @@ impl Socket {
             Ok((stream, response)) => {
                 let protocol = response.headers().get("sec-websocket-protocol");
                 let protocol = protocol.and_then(|value| value.to_str().ok()).map(str::to_owned);
-                Ok(Self { stream, put_by: VecDeque::new(), protocol })
+                Ok(Self { stream, skipped: VecDeque::new(), protocol })
             }
             Err(tungstenite::Error::Http(response)) => Err(Refused {
                 status: response.status().as_u16(),
@@ -84,38 +84,38 @@ impl Socket {
         }
     }
 
-    /// Upgrades and reads `hello`.
+    /// Opens a WebSocket and reads the `hello` frame.
     pub async fn session(base: &str, token: &str) -> Self {
-        let mut socket = Self::open(base, token).await.expect("an upgrade");
+        let mut socket = Self::open(base, token).await.expect("the upgrade succeeds");
         let hello = socket.next().await;
         assert!(
-            matches!(&hello, Got::Frame(frame) if frame["type"] == "hello"),
-            "hello comes first: {hello:?}"
+            matches!(&hello, Received::Frame(frame) if frame["type"] == "hello"),
+            "the first frame must be hello: {hello:?}"
         );
         socket
     }
 
-    /// Sends a frame of JSON.
+    /// Sends a JSON frame.
     ///
     /// # Errors
-    /// When the connection is gone.
-    #[allow(clippy::needless_pass_by_value, reason = "reads better with a json! in place")]
+    /// Returns an error if the connection is closed.
+    #[allow(clippy::needless_pass_by_value, reason = "callers pass an inline json! value")]
     pub async fn send(&mut self, frame: Value) -> Result<(), tungstenite::Error> {
         self.send_raw(Message::text(frame.to_string())).await
     }
 
-    /// Sends anything.
+    /// Sends an arbitrary WebSocket message.
     ///
     /// # Errors
-    /// When the connection is gone.
+    /// Returns an error if the connection is closed.
     pub async fn send_raw(&mut self, message: Message) -> Result<(), tungstenite::Error> {
         self.stream.send(message).await
     }
 
-    /// `message.send`.
+    /// Sends a `message.send` frame.
     ///
     /// # Errors
-    /// When the connection is gone.
+    /// Returns an error if the connection is closed.
     pub async fn send_message(
         &mut self,
         conversation: &str,
@@ -127,58 +127,62 @@ impl Socket {
             .await
     }
 
-    /// The next frame or the end. Pings are answered on the way.
-    pub async fn next(&mut self) -> Got {
-        if let Some(frame) = self.put_by.pop_front() {
-            return Got::Frame(frame);
+    /// Returns the next frame or close event. Responds to pings automatically.
+    pub async fn next(&mut self) -> Received {
+        if let Some(frame) = self.skipped.pop_front() {
+            return Received::Frame(frame);
         }
         self.read().await
     }
 
-    async fn read(&mut self) -> Got {
+    async fn read(&mut self) -> Received {
         loop {
             let message = tokio::time::timeout(HANG_TIMEOUT, self.stream.next())
                 .await
-                .expect("a frame in time");
+                .expect("a frame arrives in time");
             match message {
                 Some(Ok(Message::Text(text))) => {
-                    return Got::Frame(serde_json::from_str(&text).expect("JSON"));
+                    return Received::Frame(serde_json::from_str(&text).expect("JSON"));
                 }
                 Some(Ok(Message::Close(frame))) => {
-                    return Got::Closed(frame.map(|frame| frame.code.into()));
+                    return Received::Closed(frame.map(|frame| frame.code.into()));
                 }
                 Some(Ok(_)) => {}
-                Some(Err(_)) | None => return Got::Closed(None),
+                Some(Err(_)) | None => return Received::Closed(None),
             }
         }
     }
 
-    /// The next frame of this type; others wait for their turn. Panics at the end of the
-    /// connection.
+    /// Returns the next frame of type `kind`, and buffers other frames. Panics if the connection
+    /// closes.
     pub async fn next_of(&mut self, kind: &str) -> Value {
         self.next_where(kind, |frame| frame["type"] == kind).await
     }
 
-    /// The next frame that fits; others wait for their turn. Panics at the end of the connection.
+    /// Returns the next frame that satisfies `fits`, and buffers other frames. Panics if the
+    /// connection closes.
     pub async fn next_where(&mut self, what: &str, fits: impl Fn(&Value) -> bool) -> Value {
-        if let Some(at) = self.put_by.iter().position(&fits) {
-            return self.put_by.remove(at).expect("it is there");
+        if let Some(at) = self.skipped.iter().position(&fits) {
+            return self.skipped.remove(at).expect("it is there");
         }
         loop {
             match self.read().await {
-                Got::Frame(frame) if fits(&frame) => return frame,
-                Got::Frame(frame) => self.put_by.push_back(frame),
-                Got::Closed(code) => {
-                    panic!("closed ({code:?}) before {what} came; waiting: {:?}", self.put_by)
+                Received::Frame(frame) if fits(&frame) => return frame,
+                Received::Frame(frame) => self.skipped.push_back(frame),
+                Received::Closed(code) => {
+                    panic!(
+                        "closed ({code:?}) while waiting for {what}; buffered frames: {:?}",
+                        self.skipped
+                    )
                 }
             }
         }
     }
 
-    /// Reads on to the end; the close code.
+    /// Reads until the connection closes, and returns the close code.
     pub async fn until_closed(&mut self) -> Option<u16> {
         loop {
-            if let Got::Closed(code) = self.read().await {
+            if let Received::Closed(code) = self.read().await {
                 return code;
             }
         }

@@ -1,10 +1,11 @@
-//! A program at a terminal of its own, as a person has it. `script` of util-linux holds the other
-//! end.
+//! Runs a program in a pseudo-terminal, using `script` from util-linux.
 
 use std::io::{Read as _, Write as _};
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread;
+
+use parking_lot::Mutex;
 
 use crate::eventually;
 
@@ -16,8 +17,8 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// Opens one of 80 by 24 and runs a shell command in it. None, with the reason on stderr, when
-    /// this machine has no `script`.
+    /// Runs a shell command in a new 80 by 24 terminal. Returns `None` and prints the reason to
+    /// stderr if `script` is not installed.
     #[must_use]
     pub fn run(mut environment: Command, command: &str) -> Option<Self> {
         let command = format!("stty rows 24 cols 80; {command}");
@@ -28,29 +29,30 @@ impl Terminal {
             .stdout(Stdio::piped())
             .spawn();
         let Ok(mut script) = script else {
-            test_cluster::skip("there is no `script` (util-linux) to open a terminal with");
+            test_cluster::skip("terminal tests require `script` (util-linux)");
             return None;
         };
         let output = Arc::new(Mutex::new(Vec::new()));
-        let (mut printed, shown) = (script.stdout.take().expect("it is piped"), output.clone());
+        let (mut printed, shown) =
+            (script.stdout.take().expect("the stream is piped"), output.clone());
         thread::spawn(move || {
             let mut chunk = [0; 4096];
             while let Ok(n @ 1..) = printed.read(&mut chunk) {
-                shown.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(&chunk[..n]);
+                shown.lock().extend_from_slice(&chunk[..n]);
             }
         });
-        let keyboard = script.stdin.take().expect("it is piped");
+        let keyboard = script.stdin.take().expect("the stream is piped");
         Some(Self { script, keyboard, output })
     }
 
-    /// Everything that was printed so far, with its control sequences.
+    /// Returns all output so far, including control sequences.
     #[must_use]
     pub fn output(&self) -> String {
-        let output = self.output.lock().unwrap_or_else(PoisonError::into_inner);
+        let output = self.output.lock();
         String::from_utf8_lossy(&output).into_owned()
     }
 
-    /// Waits until this was printed. What follows it.
+    /// Waits until `text` has been printed, and returns the output after it.
     pub async fn until(&self, text: &str) -> String {
         eventually(&format!("{text:?} on the terminal"), || async {
             self.output().split_once(text).map(|(_, rest)| rest.to_owned())
@@ -58,20 +60,20 @@ impl Terminal {
         .await
     }
 
-    /// Types.
+    /// Types `keys`.
     pub fn press(&mut self, keys: &str) {
-        self.keyboard.write_all(keys.as_bytes()).expect("the terminal takes keys");
+        self.keyboard.write_all(keys.as_bytes()).expect("failed to write to the terminal");
     }
 
-    /// Pastes, as a terminal does that marks what is pasted.
+    /// Pastes `text` in bracketed paste mode.
     pub fn paste(&mut self, text: &str) {
         self.press(&format!("\x1b[200~{}\x1b[201~", text.replace('\n', "\r")));
     }
 
-    /// The terminal is gone at once.
+    /// Closes the terminal abruptly.
     pub fn close(mut self) {
-        self.script.kill().expect("a signal");
-        self.script.wait().expect("its end");
+        self.script.kill().expect("failed to kill the process");
+        self.script.wait().expect("failed to wait for the process");
     }
 }
 

@@ -1,26 +1,25 @@
-//! What the members of a group agree on: its name and rules, what they pin, whom they let in; and
-//! how a client reads threads and changes.
+//! Tests of group settings, pins and invites, and of reading threads and changes.
 
-use hearth_stories::http::{self, Answer};
+use hearth_stories::http::{self, HttpResponse};
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
 use serde_json::{Value, json};
 
 use crate::{group, text};
 
-async fn ask(method: &str, edge: &str, path: &str, token: &str, body: Value) -> Answer {
+async fn ask(method: &str, edge: &str, path: &str, token: &str, body: Value) -> HttpResponse {
     let body = if body.is_null() { String::new() } else { body.to_string() };
-    http::request(method, edge, path, Some(token), body).await.expect("an answer")
+    http::request(method, edge, path, Some(token), body).await.expect("the server responds")
 }
 
-async fn say(edge: &str, token: &str, conversation: &str, name: &str, what: Value) -> Answer {
+async fn say(edge: &str, token: &str, conversation: &str, name: &str, what: Value) -> HttpResponse {
     let mut body = json!({"conversation_id": conversation, "client_msg_id": name, "body": "x"});
     body.as_object_mut().unwrap().extend(what.as_object().unwrap().clone());
     http::post(edge, "/v1/messages", token, body).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_group_agrees_on_is_told_to_all_and_outlives_its_region() {
+async fn group_settings_pins_and_invites_reach_all_members_and_survive_a_region_loss() {
     let mesh = Mesh::up();
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
@@ -33,7 +32,7 @@ async fn what_a_group_agrees_on_is_told_to_all_and_outlives_its_region() {
         assert_eq!(say(&near, &ann, &id, &format!("m-{n}"), json!({})).await.status, 201);
     }
 
-    // Name, topic and rules: only what changed is said.
+    // Name, topic and policies. The event contains only the fields that changed.
     let refused = ask("PATCH", &far, &this, &bob, json!({"name": "coffee"})).await;
     assert_eq!((refused.status, refused.code()), (403, "forbidden"));
     let wish =
@@ -62,7 +61,7 @@ async fn what_a_group_agrees_on_is_told_to_all_and_outlives_its_region() {
     assert_eq!(ask("DELETE", &near, &message, &ann, Value::Null).await.status, 200);
     assert_eq!(bobs.next_of("message.deleted").await["payload"]["pins"], json!([1]));
 
-    // An invite for two: one joins before the region is lost, one after.
+    // An invite with two uses. One user joins before the region is lost, and one after.
     let invites = format!("{this}/invites");
     let made = ask("POST", &near, &invites, &ann, json!({"max_uses": 2})).await;
     assert_eq!(made.status, 201, "{}", made.body);
@@ -79,19 +78,19 @@ async fn what_a_group_agrees_on_is_told_to_all_and_outlives_its_region() {
     assert_eq!(
         ask("POST", &far, &join, &dan, Value::Null).await.status,
         200,
-        "once more is no use"
+        "joining again does not consume a use"
     );
     let refused = ask("POST", &far, &join, &eve, Value::Null).await;
     assert_eq!((refused.status, refused.code()), (410, "invite_used_up"));
 
-    // The owner goes, and somebody else has the group.
+    // When the owner leaves, another member becomes the owner.
     assert_eq!(ask("POST", &far, &format!("{this}/leave"), &ann, Value::Null).await.status, 204);
     let left = http::get(&far, &this, &bob).await.body;
     assert_eq!(left["members"][0], json!({"user_id": "bob", "role": "owner", "joined_seq": 1}));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_invite_code_is_worth_something_to_those_it_was_made_for_only() {
+async fn an_invite_code_works_only_for_its_tenant_and_until_it_is_revoked() {
     let mesh = Mesh::up();
     let edge = mesh.edge(&mesh.regions()[0]);
     let [ann, bob] = ["ann", "bob"].map(|user| mesh.token(user));
@@ -103,7 +102,7 @@ async fn an_invite_code_is_worth_something_to_those_it_was_made_for_only() {
     };
     let wrong = join(&format!("{}aaaa", &code[..code.len() - 4]), &bob).await;
     assert_eq!((wrong.status, wrong.code()), (404, "not_found"));
-    // Nobody learns from an answer which part of a guess was right.
+    // The response must not reveal which part of a guessed code was correct.
     let stranger = mesh.token_of("demo-eu", "eva");
     for refused in [join("inv_", &bob).await, join("tea", &bob).await, join(&code, &stranger).await]
     {

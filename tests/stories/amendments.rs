@@ -1,4 +1,4 @@
-//! Messages that are edited, deleted, reacted and replied to.
+//! Tests of edits, deletions, reactions and replies.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::group;
 
-/// A frame that changes message `seq`, and its ack.
+/// Sends a frame that changes a message, and returns the response.
 async fn amend(
     socket: &mut Socket,
     conversation: &str,
@@ -19,11 +19,11 @@ async fn amend(
     let frame = json!({"id": name, "type": kind, "conversation_id": conversation,
                        "client_msg_id": name, "payload": payload});
     socket.send(frame).await.unwrap();
-    socket.next_where("its answer", |frame| frame["re"] == name).await
+    socket.next_where("the response to the change", |frame| frame["re"] == name).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_everywhere_see_what_became_of_a_message_and_keep_it_over_a_lost_region() {
+async fn amendments_reach_members_in_every_region_and_survive_a_region_loss() {
     let mesh = Mesh::up();
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
@@ -39,7 +39,7 @@ async fn members_everywhere_see_what_became_of_a_message_and_keep_it_over_a_lost
     let edit = json!({"seq": 1, "body": "Schöne Grüße", "meta": {"b": 1, "a": 1.10}});
     let ack = amend(&mut at_near, &conversation, ("message.edit", "e-1"), edit.clone()).await;
     assert_eq!((&ack["type"], &ack["payload"]["seq"]), (&json!("message.ack"), &json!(1)));
-    assert_eq!(ack["payload"]["ver"], 5, "created, three messages, then this");
+    assert_eq!(ack["payload"]["ver"], 5, "the creation and three messages precede the edit");
     let again = amend(&mut at_near, &conversation, ("message.edit", "e-1"), edit).await;
     assert_eq!(
         (&again["payload"]["ver"], &again["payload"]["duplicate"]),
@@ -86,11 +86,11 @@ async fn members_everywhere_see_what_became_of_a_message_and_keep_it_over_a_lost
     shown(&http::history(&far, &conversation, &bob).await);
     let late = json!({"seq": 3, "body": "after the loss"});
     let refused = amend(&mut at_far, &conversation, ("message.edit", "z"), late).await;
-    assert_eq!(refused["payload"]["code"], "forbidden", "the successor knows whose it is");
+    assert_eq!(refused["payload"]["code"], "forbidden", "the successor knows the message's sender");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_was_away_learns_by_ver_what_was_changed_meanwhile() {
+async fn a_reconnecting_client_syncs_the_missed_changes_by_ver() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let edge = mesh.edge(&mesh.regions()[0]);
     let (ann, bob) = (mesh.token("ann"), mesh.token("bob"));
@@ -100,7 +100,7 @@ async fn a_client_that_was_away_learns_by_ver_what_was_changed_meanwhile() {
         writer.send_message(&conversation, &format!("m-{n}"), "x").await.unwrap();
         writer.next_of("message.ack").await;
     }
-    // Bob has seen everything up to ver 4, and is away.
+    // Bob has received everything up to ver 4, and is offline.
     amend(&mut writer, &conversation, ("message.edit", "e-1"), json!({"seq": 1, "body": "y"}))
         .await;
     writer.send_message(&conversation, "m-4", "x").await.unwrap();
@@ -128,7 +128,7 @@ async fn a_client_that_was_away_learns_by_ver_what_was_changed_meanwhile() {
             payload["body"].clone(),
         ));
     }
-    // What was deleted since is not told again.
+    // The content of a message that was deleted in the meantime is not sent.
     let expected = [
         (5, json!("message.edited"), json!("y")),
         (6, json!("message.new"), json!("")),
@@ -141,7 +141,7 @@ async fn a_client_that_was_away_learns_by_ver_what_was_changed_meanwhile() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_over_http_and_replies_in_a_thread() {
+async fn changes_and_thread_replies_work_over_http() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let edge = mesh.edge(&mesh.regions()[0]);
     let (ann, bob) = (mesh.token("ann"), mesh.token("bob"));
@@ -184,7 +184,7 @@ async fn changes_over_http_and_replies_in_a_thread() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_at_other_edges_see_who_writes() {
+async fn typing_indicators_reach_members_at_other_edges() {
     let mesh = Mesh::up();
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
@@ -193,7 +193,7 @@ async fn members_at_other_edges_see_who_writes() {
     let mut at_far = Socket::session(&far, &bob).await;
     let mut at_near = Socket::session(&near, &ann).await;
     let typing = |state: &str| json!({"type": "typing.send", "conversation_id": conversation, "payload": {"state": state}});
-    // The second one says nothing new.
+    // The second `start` is redundant and is not forwarded.
     for state in ["start", "start", "stop"] {
         at_near.send(typing(state)).await.unwrap();
     }
@@ -205,15 +205,18 @@ async fn members_at_other_edges_see_who_writes() {
             json!({"user_id": "ann", "state": state, "expires_ms": expires_ms})
         );
     }
-    // Not to the user's own sessions: the next thing there is this.
+    // The user's own sessions get no typing events, so the next frame is the pong.
     at_near.send(json!({"id": "p", "type": "ping"})).await.unwrap();
     let next = at_near
-        .next_where("anything about the user", |frame| frame["type"] != "conversation.joined")
+        .next_where("any frame except conversation.joined", |frame| {
+            frame["type"] != "conversation.joined"
+        })
         .await;
     assert_eq!(next["type"], "pong");
 }
 
-/// Edits and reacts until `is_over`, and once more. Returns the `ver` of each ack.
+/// Edits and reacts until `is_over` is set, and then at least once more. Returns the `ver` of each
+/// ack.
 async fn keep_amending(
     socket: &mut Socket,
     conversation: &str,
@@ -238,7 +241,7 @@ async fn keep_amending(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_home_dies_while_people_edit_and_react_and_each_change_is_everywhere_once() {
+async fn edits_and_reactions_are_applied_exactly_once_when_the_home_region_dies() {
     let mesh = Mesh::for_load("three-regions");
     let regions = mesh.regions();
     let people =
@@ -277,7 +280,10 @@ async fn a_home_dies_while_people_edit_and_react_and_each_change_is_everywhere_o
     let last_bodies = [&anns, &bobs].map(|vers| json!(format!("version {}", vers.len() / 2 - 1)));
     let mut acked = [anns, bobs].concat();
     acked.sort_unstable();
-    assert!(acked.iter().copied().eq((4..).take(acked.len())), "none lost or doubled: {acked:?}");
+    assert!(
+        acked.iter().copied().eq((4..).take(acked.len())),
+        "no change is lost or duplicated: {acked:?}"
+    );
     let is_change =
         |frame: &Value| frame["type"] == "message.edited" || frame["type"] == "reaction";
     for (socket, (edge, token)) in sockets.iter_mut().zip(&people) {

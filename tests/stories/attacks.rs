@@ -1,17 +1,17 @@
-//! Attackers beside honest users, on the program as it is shipped. None of the honest is refused,
-//! nothing of theirs is lost, and memory comes back. How much slower their messages are, each
-//! attack prints: see `docs/benchmarks.md`.
+//! Runs attacks against the production configuration while legitimate users send messages. No
+//! legitimate request may be rejected, no message may be lost, and memory use must drop again
+//! afterwards. Each attack prints the slowdown that it causes; see `docs/benchmarks.md`.
 //!
-//! Attacks are bounded, so that two cores which also run the attackers are not simply full: each
-//! says at its head what it sends. They come over loopback alone, where any of 127.0.0.0/8 is an
-//! address of its own.
+//! The attacks are rate-limited, so that they do not simply saturate the two cores that run both
+//! the attackers and the mesh. Each attack documents its rate. All traffic uses loopback, where
+//! every address in 127.0.0.0/8 can serve as a separate source address.
 
 #[path = "attacks/crowd.rs"]
 mod crowd;
 #[path = "attacks/nodes.rs"]
 mod nodes;
-#[path = "attacks/strangers.rs"]
-mod strangers;
+#[path = "attacks/unauthenticated.rs"]
+mod unauthenticated;
 #[path = "attacks/users.rs"]
 mod users;
 
@@ -23,17 +23,19 @@ use hearth_stories::mesh::Mesh;
 use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior};
 
-use crowd::Crowd;
+use crowd::LegitimateUsers;
 
-/// One at a time: what they measure is each other, otherwise.
+/// Serializes the attack tests, which would otherwise distort each other's measurements.
 static ALONE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 const MB: u64 = 1_000_000;
-/// What an attack may cost the process while it lasts, and a while after it has ended.
+/// Maximum additional memory during an attack. The next constant is the maximum some time after the
+/// attack.
 const MEMORY_MAX: u64 = 300 * MB;
 const MEMORY_KEPT_MAX: u64 = 100 * MB;
 
-/// A mesh whose edge counts connections by address, as an edge of a deployment does.
+/// Starts a mesh whose edge applies per-address connection limits to loopback, as a production edge
+/// does to other addresses.
 fn target() -> (Mesh, String) {
     let mut limits = tempfile::NamedTempFile::new().unwrap();
     limits.write_all(b"[edge]\ncount_loopback = true\n").unwrap();
@@ -43,21 +45,23 @@ fn target() -> (Mesh, String) {
     (mesh, edge)
 }
 
-/// Runs an attack while honest users talk, and prints what it costs them.
+/// Runs an attack while legitimate users send messages, prints their slowdown, and waits for memory
+/// use to drop again.
 async fn beside(
     mesh: &Mesh,
-    crowd: &mut Crowd,
+    crowd: &mut LegitimateUsers,
     what: &str,
     attack: impl AsyncFnOnce() -> JoinSet<()>,
 ) {
     let most = beside_and_after(mesh, crowd, what, attack).await + MEMORY_KEPT_MAX;
-    eventually("its memory", || async { (mesh.memory_bytes() < most).then_some(()) }).await;
+    eventually("memory use to drop", || async { (mesh.memory_bytes() < most).then_some(()) }).await;
 }
 
-/// The same. Returns how much memory the process had before.
+/// Like [`beside`], but does not wait for memory use to drop. Returns the memory use before the
+/// attack.
 async fn beside_and_after(
     mesh: &Mesh,
-    crowd: &mut Crowd,
+    crowd: &mut LegitimateUsers,
     what: &str,
     attack: impl AsyncFnOnce() -> JoinSet<()>,
 ) -> u64 {
@@ -68,8 +72,8 @@ async fn beside_and_after(
     let cost = mesh.memory_bytes().saturating_sub(memory);
     attackers.shutdown().await;
     println!(
-        "{what}: {:.1} times slower: p99 {:.1?} before, {:.1?} beside it; p50 {:.1?}, {:.1?}; \
-         longest {:.1?}, {:.1?}; memory {} MB more",
+        "{what}: {:.1} times slower: p99 {:.1?} before, {:.1?} during; p50 {:.1?}, {:.1?}; \
+         max {:.1?}, {:.1?}; memory {} MB more",
         during.p99.as_secs_f64() / before.p99.as_secs_f64(),
         before.p99,
         during.p99,
@@ -83,7 +87,7 @@ async fn beside_and_after(
     memory
 }
 
-/// The turns of an attacker.
+/// Returns an interval that paces an attacker.
 fn every(pause: Duration) -> Interval {
     let mut turns = tokio::time::interval(pause);
     turns.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -1,5 +1,5 @@
-//! `hearth bench`, briefly and on a small scale. No story judges a speed: each asks that the right
-//! things are measured, and that a run says what is wrong with it.
+//! Short, small-scale runs of `hearth bench`. The tests do not assert any speed. They check that
+//! the right things are measured, and that a run reports its own problems.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
@@ -30,15 +30,18 @@ fn figure(row: &Value, key: &str) -> f64 {
     row[key].as_f64().unwrap_or_else(|| panic!("no {key} in {row}"))
 }
 
-fn doubts(result: &Value, what: &str) -> bool {
+fn has_warning(result: &Value, what: &str) -> bool {
     result["trusted"] == false && result["why"].to_string().contains(what)
 }
 
-/// A run that has come to this step.
+/// Starts a benchmark and waits until it reaches `step`.
 fn at_step(mut command: Command, step: &str) -> Child {
     let mut run = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut told = BufReader::new(run.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
-    assert!(told.any(|line| line == format!("bench: {step}")), "it never came to {step}");
+    assert!(
+        told.any(|line| line == format!("bench: {step}")),
+        "the benchmark never reached {step}"
+    );
     run
 }
 
@@ -46,7 +49,7 @@ fn signal(pid: u32, signal: Signal) {
     kill(Pid::from_raw(pid.try_into().unwrap()), signal).unwrap();
 }
 
-/// The command where no mesh runs, with its temporary files in `dir`.
+/// Builds a benchmark command that has no running mesh to use, with its temporary files in `dir`.
 fn alone(dir: &Path, line: &str) -> Command {
     let mut command = Command::new(hearth());
     command.arg("bench").args(line.split(' ')).arg("--json").env_remove("HEARTH_DATA");
@@ -55,7 +58,7 @@ fn alone(dir: &Path, line: &str) -> Command {
 }
 
 #[test]
-fn latency_has_every_way_beside_a_control_that_knows_its_length() {
+fn the_latency_benchmark_covers_every_route_with_a_matching_control() {
     let (mesh, dir) = (Mesh::up_with(&["--wan"]), tempfile::tempdir().unwrap());
     let page = dir.path().join("r.html");
     let local = bench(
@@ -63,7 +66,7 @@ fn latency_has_every_way_beside_a_control_that_knows_its_length() {
         &format!("latency --reloaded --seconds 1 --rate 54 --report {}", page.display()),
     );
     assert_eq!((&local["bench"], &local["world"]), (&json!("latency"), &json!("three-regions")));
-    assert!(doubts(&local, "too few samples"), "{local}");
+    assert!(has_warning(&local, "too few samples"), "{local}");
     let page = std::fs::read_to_string(page).unwrap();
     assert_eq!(page.matches("<table class=matrix>").count(), 6);
     assert!(page.contains("<svg") && !page.contains("<script") && !page.contains("src="));
@@ -80,7 +83,8 @@ fn latency_has_every_way_beside_a_control_that_knows_its_length() {
         let is_it =
             |row: &&Value| json!([row["from"], row["home"], row["to"], row["durability"]]) == way;
         let row = rows(&result).iter().find(is_it).unwrap();
-        // The delays of the world: to the home, twice to its nearest neighbour and back, and on.
+        // Sum of the world's delays: to the home region, two round trips to its nearest neighbour,
+        // and on to the receiver.
         let least = 62.0 + 4.0 * 34.0 + 34.0;
         assert!(
             figure(row, "p50_ms") >= least && figure(row, "control_p50_ms") > least * 0.8,
@@ -92,12 +96,12 @@ fn latency_has_every_way_beside_a_control_that_knows_its_length() {
 }
 
 #[test]
-fn a_stall_shows_in_every_send_that_it_held_up_and_ctrl_c_keeps_the_figures() {
+fn a_stall_counts_against_every_delayed_send_and_ctrl_c_keeps_the_results() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let args = ["bench", "latency", "--seconds", "600", "--rate", "100", "--json"];
     let run = at_step(mesh.command(&args), "latency");
     let wait = |ms| std::thread::park_timeout(Duration::from_millis(ms));
-    // Past the warm-up. Then the generator itself stands still, and sends nothing.
+    // Wait for the warm-up to end, then pause the load generator itself.
     wait(3_200);
     signal(run.id(), Signal::SIGSTOP);
     wait(1_000);
@@ -107,13 +111,14 @@ fn a_stall_shows_in_every_send_that_it_held_up_and_ctrl_c_keeps_the_figures() {
     let output = run.wait_with_output().unwrap();
     let result = result(&output.stdout);
     assert!(!output.status.success());
-    assert!(doubts(&result, "SIGINT") && doubts(&result, "ms late"), "{result}");
-    // Counted from the real send, no message would have taken long.
+    assert!(has_warning(&result, "SIGINT") && has_warning(&result, "ms late"), "{result}");
+    // Measured from the actual send time instead of the scheduled one, no message would appear
+    // slow.
     assert!(figure(&rows(&result)[0], "p99_ms") > 500.0, "{result}");
 }
 
 #[test]
-fn failover_takes_the_pause_apart_and_gives_the_region_back() {
+fn the_failover_benchmark_breaks_down_the_pause_and_restores_the_region() {
     let mesh = Mesh::up();
     let result = bench(&mesh, "failover --seconds 2 --rate 20 --region us-east");
     let writers: Vec<_> = rows(&result).iter().map(|row| row["from"].clone()).collect();
@@ -127,12 +132,12 @@ fn failover_takes_the_pause_apart_and_gives_the_region_back() {
     assert!(!mesh.run(&["bench", "failover", "--region", "us-east"]).status.success());
     assert!(
         mesh.must(&["region", "status", "--json"]).contains("killed"),
-        "it is not the run's to restore"
+        "the benchmark must not restore a region that it did not kill"
     );
 }
 
 #[test]
-fn each_benchmark_starts_a_mesh_of_its_own_and_has_its_control() {
+fn each_benchmark_starts_its_own_mesh_and_measures_a_control() {
     let dir = tempfile::tempdir().unwrap();
     for (line, ours, control) in [
         ("throughput --seconds 0.2 --senders 2 --rate-max 200", "cpu_us", "control_cpu_us"),
@@ -145,9 +150,10 @@ fn each_benchmark_starts_a_mesh_of_its_own_and_has_its_control() {
         let output = alone(dir.path(), &format!("{line} --world one-region")).output().unwrap();
         assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
         let result = result(&output.stdout);
-        assert!(!rows(&result).is_empty() && !doubts(&result, "sends,"), "{result}");
+        assert!(!rows(&result).is_empty() && !has_warning(&result, "sends,"), "{result}");
         for row in rows(&result) {
-            // The memory of so few sessions may be lost in the allocator's steps, and is null then.
+            // The memory of so few sessions may be below the allocator's granularity, in which case
+            // it is null.
             let is_there = |it: &Value| it.is_number() || line.starts_with("idle");
             assert!(
                 figure(row, ours) > 0.0 && row.get(control).is_some_and(is_there),
@@ -159,7 +165,7 @@ fn each_benchmark_starts_a_mesh_of_its_own_and_has_its_control() {
 }
 
 #[test]
-fn history_measures_at_the_lengths_that_were_asked_for() {
+fn the_history_benchmark_measures_the_requested_lengths() {
     let dir = tempfile::tempdir().unwrap();
     let output = alone(dir.path(), "history --seconds 0.1 --messages 1000").output().unwrap();
     let result = result(&output.stdout);
@@ -182,12 +188,12 @@ fn the_controls_run_without_a_mesh_and_leave_nothing_behind() {
 }
 
 #[test]
-fn a_mesh_of_its_own_that_cannot_start_ends_the_run() {
+fn a_benchmark_fails_if_its_temporary_mesh_cannot_start() {
     let dir = tempfile::tempdir().unwrap();
     let output = alone(dir.path(), "latency --server-cpus 4095").output().unwrap();
     assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0));
     assert!(String::from_utf8_lossy(&output.stderr).contains("the mesh did not start"));
-    // Its parent still holds the pipe.
+    // A supervised mesh that fails to start must exit even though its parent still holds the pipe.
     let mut up = Command::new(hearth());
     up.args(["up", "--supervised", "--world", "none", "--data"]).arg(dir.path());
     let mut up = up.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
@@ -196,12 +202,13 @@ fn a_mesh_of_its_own_that_cannot_start_ends_the_run() {
 }
 
 #[tokio::test]
-async fn a_mesh_of_its_own_does_not_outlive_a_killed_benchmark() {
+async fn a_temporary_mesh_does_not_outlive_a_killed_benchmark() {
     let dir = tempfile::tempdir().unwrap();
     let mut run = at_step(alone(dir.path(), "storm --receivers 40"), "opening the sessions");
     let data = std::fs::read_dir(dir.path()).unwrap().next().unwrap().unwrap().path();
     assert!(data.join("hearth.json").exists());
     run.kill().unwrap();
     run.wait().unwrap();
-    eventually("its end", || async { (!data.join("hearth.json").exists()).then_some(()) }).await;
+    eventually("the mesh to exit", || async { (!data.join("hearth.json").exists()).then_some(()) })
+        .await;
 }

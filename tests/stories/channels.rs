@@ -1,4 +1,4 @@
-//! Channels: few write, many read, and the readers do not see each other.
+//! Tests of channels, which have few writers and many readers who cannot see each other.
 
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{group, make_group};
 
-async fn post(edge: &str, token: &str, conversation: &str, id: &str) -> http::Answer {
+async fn post(edge: &str, token: &str, conversation: &str, id: &str) -> http::HttpResponse {
     let send = json!({"conversation_id": conversation, "client_msg_id": id, "body": id});
     http::post(edge, "/v1/messages", token, send).await
 }
@@ -17,9 +17,9 @@ async fn change(edge: &str, token: &str, channel: &str, change: Value) {
     assert_eq!(changed.status, 200, "{}", changed.body);
 }
 
-/// Waits until the first line of an inbox is this conversation, with so many unread.
+/// Waits until `conversation` is the first inbox entry and has `unread` unread messages.
 async fn is_first(edge: &str, token: &str, conversation: &str, unread: u64) {
-    eventually("the first line of the inbox", || async {
+    eventually("the first inbox entry", || async {
         let first = &http::get(edge, "/v1/inbox?limit=1", token).await.body["conversations"][0];
         (first["conversation_id"] == conversation && first["unread"] == unread).then_some(())
     })
@@ -27,7 +27,7 @@ async fn is_first(edge: &str, token: &str, conversation: &str, unread: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn readers_of_a_channel_get_its_messages_and_learn_nothing_of_each_other() {
+async fn channel_readers_receive_messages_but_learn_nothing_about_each_other() {
     let mesh = Mesh::up();
     let (near, far) = (mesh.edge(&mesh.regions()[0]), mesh.edge(&mesh.regions()[2]));
     let [ann, bob, cat] = ["ann", "bob", "cat"].map(|user| mesh.token(user));
@@ -59,7 +59,11 @@ async fn readers_of_a_channel_get_its_messages_and_learn_nothing_of_each_other()
             .await
             .unwrap();
     }
-    assert_eq!(desk.next_of("receipt").await["payload"]["seq"], 1, "their own devices hear of it");
+    assert_eq!(
+        desk.next_of("receipt").await["payload"]["seq"],
+        1,
+        "the reader's other devices get the receipt"
+    );
     is_first(&far, &bob, &news, 0).await;
     let receipts = http::get(&far, &format!("/v1/conversations/{news}/receipts?seq=1"), &cat).await;
     assert!(receipts.status == 200 && !receipts.body.to_string().contains("bob"), "{receipts:?}");
@@ -75,7 +79,7 @@ async fn readers_of_a_channel_get_its_messages_and_learn_nothing_of_each_other()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_channel_larger_than_any_group_keeps_its_members_over_a_move_and_a_lost_region() {
+async fn a_channel_larger_than_any_group_keeps_its_members_after_a_move_and_a_region_loss() {
     let mesh = Mesh::for_load("three-regions");
     let regions = mesh.regions();
     let edge = mesh.edge(&regions[0]);
@@ -94,7 +98,10 @@ async fn a_channel_larger_than_any_group_keeps_its_members_over_a_move_and_a_los
         .await;
     post(&edge, &ann, &news, "a1").await;
     let next = reader.next_where("any frame", |_| true).await;
-    assert_eq!(next["type"], "message.new", "so many are not told that one has gone");
+    assert_eq!(
+        next["type"], "message.new",
+        "readers of a large channel are not notified when one leaves"
+    );
 
     mesh.must(&["conversation", "move", &news, "--to", &regions[1]]);
     mesh.must(&["region", "kill", &regions[1]]);

@@ -1,4 +1,4 @@
-//! `hearth chat`: at a terminal, and in a pipe.
+//! Tests of `hearth chat`, in a terminal and with piped input.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::process::ExitStatusExt as _;
@@ -13,18 +13,18 @@ use serde_json::json;
 
 use crate::text;
 
-/// A full screen asks its terminal to mark what is pasted.
+/// The escape sequence with which the full-screen UI enables bracketed paste mode.
 const READY: &str = "\x1b[?2004h";
 
-/// Ann and Bob, and what was said between them.
-struct Talk {
+/// A direct conversation between Ann and Bob.
+struct DirectChat {
     mesh: Mesh,
     edge: String,
     token: String,
     conversation: String,
 }
 
-impl Talk {
+impl DirectChat {
     async fn on(mesh: Mesh) -> Self {
         let edge = mesh.edge(&mesh.regions()[0]);
         let token = mesh.token("bob");
@@ -46,7 +46,8 @@ impl Talk {
         .await;
     }
 
-    /// Ann's chat at a terminal, and the id of its process. `how` starts it.
+    /// Starts Ann's chat in a terminal, and returns the terminal and the process id. `how` is the
+    /// shell prefix that launches it.
     async fn terminal(&self, how: &str) -> Option<(Terminal, Pid)> {
         let mut environment = Command::new("script");
         environment.env("HEARTH_DATA", self.mesh.dir());
@@ -63,14 +64,14 @@ impl Talk {
         Some((terminal, Pid::from_raw(id.parse().unwrap())))
     }
 
-    /// Ann's chat in a pipe that has these bytes.
+    /// Runs Ann's chat with `input` piped to stdin.
     async fn pipe(&self, input: Vec<u8>) -> Output {
         let mut chat = self.mesh.command(&["chat", "--user", "ann", "@bob"]);
         chat.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut chat = chat.spawn().unwrap();
         let mut stdin = chat.stdin.take().unwrap();
         tokio::task::spawn_blocking(move || {
-            // A chat that has refused a line reads no further.
+            // The chat stops reading after it rejects a line.
             let _ = stdin.write_all(&input);
             drop(stdin);
             chat.wait_with_output().unwrap()
@@ -85,14 +86,14 @@ fn stderr(output: &Output) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_pasted_is_one_message_and_never_a_command() {
-    let talk = Talk::on(Mesh::for_load("one-region")).await;
+async fn pasted_text_is_one_message_and_never_a_command() {
+    let talk = DirectChat::on(Mesh::for_load("one-region")).await;
     let Some((mut chat, _)) = talk.terminal("exec").await else { return };
     chat.paste("/quit\n\tif (a) {\n\n/quit\n");
     chat.press("\r");
     chat.paste("/quit");
     chat.press("\r");
-    // A terminal that does not mark what is pasted sends it as keys.
+    // A terminal without bracketed paste sends pasted text as keystrokes.
     let long = ["long"; 3_000].join(" ");
     chat.press(&long);
     chat.press("\r");
@@ -102,8 +103,8 @@ async fn what_is_pasted_is_one_message_and_never_a_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_typed_while_a_room_opens_is_said_in_that_room() {
-    let talk = Talk::on(Mesh::for_load("one-region")).await;
+async fn text_typed_while_a_room_opens_is_sent_to_that_room() {
+    let talk = DirectChat::on(Mesh::for_load("one-region")).await;
     let Some((mut chat, _)) = talk.terminal("exec").await else { return };
     chat.press("hello bob\r/new plans\rwe need a plan\r/direct bob\rit is made\r/quit\r");
     chat.until("ended with 0, restored.").await;
@@ -111,19 +112,19 @@ async fn what_is_typed_while_a_room_opens_is_said_in_that_room() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_signal_gives_the_terminal_back_and_a_closed_terminal_ends_the_chat() {
-    let talk = Talk::on(Mesh::up_with(&["--world", "one-region"])).await;
+async fn a_signal_restores_the_terminal_and_closing_the_terminal_ends_the_chat() {
+    let talk = DirectChat::on(Mesh::up_with(&["--world", "one-region"])).await;
     for (signal, code) in [(Signal::SIGTERM, 143), (Signal::SIGINT, 130), (Signal::SIGHUP, 129)] {
         let Some((chat, id)) = talk.terminal("exec").await else { return };
         kill(id, signal).unwrap();
         chat.until(&format!("ended with {code}, restored.")).await;
     }
-    // In a session of its own no signal tells the chat that its terminal is closed.
+    // After `setsid`, the chat receives no signal when its terminal closes.
     for how in ["exec", "exec setsid"] {
         let Some((chat, id)) = talk.terminal(how).await else { return };
         assert_eq!(kill(id, None), Ok(()), "it runs");
         chat.close();
-        eventually(&format!("the end of a chat started with {how}"), || async {
+        eventually(&format!("a chat started with {how} to exit"), || async {
             kill(id, None).err()
         })
         .await;
@@ -131,8 +132,8 @@ async fn a_signal_gives_the_terminal_back_and_a_closed_terminal_ends_the_chat() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pipe_of_any_length_arrives_once_and_in_order() {
-    let talk = Talk::on(Mesh::for_load("one-region")).await;
+async fn piped_input_of_any_length_arrives_once_and_in_order() {
+    let talk = DirectChat::on(Mesh::for_load("one-region")).await;
     let lines: Vec<String> = (0..2_500).map(|n| format!("/{n} of many")).collect();
     let sent = talk.pipe(lines.join("\r\n").into_bytes()).await;
     assert!(sent.status.success(), "{}", stderr(&sent));
@@ -140,9 +141,9 @@ async fn a_pipe_of_any_length_arrives_once_and_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pipe_that_is_too_fast_is_slowed_down_and_told_so_once() {
-    let talk = Talk::on(Mesh::up_with(&["--world", "one-region"])).await;
-    // The tenant lets a user send 60 at once, then 20 a second.
+async fn piped_input_that_is_too_fast_is_throttled_with_one_warning() {
+    let talk = DirectChat::on(Mesh::up_with(&["--world", "one-region"])).await;
+    // The tenant allows a burst of 60 messages, then 20 per second.
     let lines: Vec<String> = (0..90).map(|n| n.to_string()).collect();
     let sent = talk.pipe(lines.join("\n").into_bytes()).await;
     assert!(sent.status.success(), "{}", stderr(&sent));
@@ -151,12 +152,12 @@ async fn a_pipe_that_is_too_fast_is_slowed_down_and_told_so_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pipe_that_ends_early_says_how_far_it_came() {
-    let talk = Talk::on(Mesh::for_load("one-region")).await;
+async fn an_interrupted_pipe_reports_which_lines_were_sent() {
+    let talk = DirectChat::on(Mesh::for_load("one-region")).await;
     let refused = talk.pipe(b"one\n\nthree\nbad \xff\nfive\n".to_vec()).await;
     assert_eq!(refused.status.code(), Some(1));
     let why = stderr(&refused);
-    assert!(why.contains("lines 1 to 3 are sent") && why.contains("line 4 is not UTF-8"), "{why}");
+    assert!(why.contains("lines 1 to 3 were sent") && why.contains("line 4 is not UTF-8"), "{why}");
     assert_eq!(talk.said().await, ["one", "three"]);
 
     let mut chat = talk.mesh.command(&["chat", "--user", "ann", "@bob"]);
@@ -168,5 +169,5 @@ async fn a_pipe_that_ends_early_says_how_far_it_came() {
     assert_eq!(chat.wait().unwrap().signal(), Some(Signal::SIGINT as i32));
     let mut why = String::new();
     chat.stderr.take().unwrap().read_to_string(&mut why).unwrap();
-    assert!(why.contains("lines 1 to 2 are sent"), "{why}");
+    assert!(why.contains("lines 1 to 2 were sent"), "{why}");
 }

@@ -1,4 +1,4 @@
-//! The whole process dies, and starts again on the same data.
+//! Tests that kill the whole process and restart it on the same data.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::text;
 
-/// Author and text of every message of a log, in its order.
+/// Returns the author and text of every message in a chat log, in order.
 fn messages(log: &PathBuf) -> Vec<(String, String)> {
     let text = std::fs::read_to_string(log).unwrap();
     let messages = text.lines().filter_map(|line| {
@@ -23,8 +23,8 @@ fn messages(log: &PathBuf) -> Vec<(String, String)> {
     messages.collect()
 }
 
-/// The replay's own summary, and then, without believing it, the history from every region's edge
-/// against the logs.
+/// Checks the replay's own summary, then independently compares the history from every region's
+/// edge with the logs.
 pub(crate) async fn check_replay(mesh: &Mesh, logs: &[PathBuf], output: &Output) {
     let stdout = String::from_utf8_lossy(&output.stdout);
     let summary: Value = serde_json::from_str(stdout.lines().last().unwrap_or_default())

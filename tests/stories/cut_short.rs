@@ -1,8 +1,9 @@
-//! A start that is cut short, wherever: the next one comes up, with everything acknowledged.
+//! Crash consistency tests: wherever a start is interrupted, the next start succeeds and has all
+//! acknowledged data.
 //!
-//! Each round kills a process right before another change of its files. An ordinary run takes some
-//! of them, from a seed that it prints; `HEARTH_CUTS=all` takes every one, `HEARTH_CUTS=100..200`
-//! those, `HEARTH_SEED` repeats a run.
+//! Each round kills a process immediately before a different file system modification. A normal run
+//! picks a few crash points at random and prints its seed. `HEARTH_CUTS=all` tests every point,
+//! `HEARTH_CUTS=100..200` tests a range, and `HEARTH_SEED` repeats a run.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -21,21 +22,21 @@ use store::Store;
 use store::embedded::{Embedded, EmbeddedOptions, Finding};
 use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
-/// The folder of a child, in its environment.
+/// Environment variable that passes the data directory to a child process.
 const CHILD: &str = "HEARTH_CUT_CHILD";
 
 const REGIONS: [(RegionId, &str); 3] =
     [(RegionId(1), "one"), (RegionId(2), "two"), (RegionId(3), "three")];
 
-/// Says a skip, where nothing can be traced.
+/// Returns whether tracing is supported. Reports a skipped test if not.
 fn can_cut() -> bool {
     if !cut::is_possible() {
-        test_cluster::skip("processes are traced on Linux and x86-64 alone");
+        test_cluster::skip("process tracing requires Linux on x86-64");
     }
     cut::is_possible()
 }
 
-/// The changes before which a process of so many is killed.
+/// Selects the crash points for a process that makes `total` modifications.
 fn cuts(total: u64, ordinarily: usize) -> BTreeSet<u64> {
     if let Ok(asked) = std::env::var("HEARTH_CUTS") {
         let (from, to) = asked.split_once("..").unwrap_or(("1", ""));
@@ -53,7 +54,7 @@ fn never(_: &str) -> bool {
 fn options(dir: &Path) -> EmbeddedOptions {
     let regions = REGIONS.map(|(id, name)| (id, name.to_owned())).to_vec();
     let ids = REGIONS.map(|(id, _)| id).to_vec();
-    // Small, so that tables are written too.
+    // Use a small memtable, so that the run also writes tables.
     let memtable_bytes = 64 * 1024;
     EmbeddedOptions { memtable_bytes, ..EmbeddedOptions::new(dir, regions, vec![(ZoneId(1), ids)]) }
 }
@@ -73,7 +74,7 @@ async fn append(store: &Arc<dyn Store>, slots: std::ops::Range<u64>) {
             let frame = Bytes::from(vec![slot as u8; 4 * 1024]);
             store.append(shard(n), at(slot), frame).await.unwrap();
             if std::env::var_os(CHILD).is_some() {
-                // One write: a whole line, or nothing.
+                // Use a single write, so that a line is printed completely or not at all.
                 std::io::stdout().write_all(format!("ack {n} {slot}\n").as_bytes()).unwrap();
             }
         }
@@ -84,15 +85,15 @@ fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
 }
 
-/// What the children run; without one, nothing: a start, some writes, a region that dies and comes
-/// back, an orderly end.
+/// The workload of the child processes: open the store, write, kill and restore a region, and
+/// close. Does nothing when run as an ordinary test.
 #[test]
 fn the_child_starts_writes_and_restores_a_region() {
     let Ok(dir) = std::env::var(CHILD) else { return };
     let first = std::env::var("HEARTH_CUT_FROM").unwrap().parse().unwrap();
     runtime().block_on(async {
         let (embedded, _) = Embedded::open(options(Path::new(&dir))).unwrap();
-        // Behind the harness' own words, which end in no line.
+        // Start with a newline, because the test harness has printed an unterminated line.
         println!("\nopened");
         let store = embedded.store(RegionId(1));
         append(&store, first..first + 10).await;
@@ -120,14 +121,15 @@ fn acknowledged(outcome: &Outcome) -> BTreeSet<(u16, u64)> {
     outcome.said.iter().filter_map(ack).collect()
 }
 
-/// Opens what a killed process left, and finds everything in it.
+/// Opens the store that a killed process left behind, and asserts that it contains all `wanted`
+/// rows.
 fn check(dir: &Path, wanted: &BTreeSet<(u16, u64)>, cut_at: u64) {
     let (embedded, report) = Embedded::open(options(dir))
-        .unwrap_or_else(|error| panic!("cut before change {cut_at}: refused: {error}"));
+        .unwrap_or_else(|error| panic!("killed before change {cut_at}: failed to open: {error}"));
     let odd = |finding: &Finding| !matches!(finding, Finding::Created | Finding::TornTail { .. });
     assert!(
         !report.regions.iter().any(|region| region.findings.iter().any(odd)),
-        "cut before change {cut_at}: {report}"
+        "killed before change {cut_at}: {report}"
     );
     runtime().block_on(async {
         for n in 0..2 {
@@ -135,7 +137,7 @@ fn check(dir: &Path, wanted: &BTreeSet<(u16, u64)>, cut_at: u64) {
             let there: BTreeSet<_> = rows.iter().map(|row| (n, row.at.slot.0)).collect();
             let lost: Vec<_> = wanted.iter().filter(|(of, _)| *of == n).collect();
             let lost: Vec<_> = lost.into_iter().filter(|row| !there.contains(row)).collect();
-            assert!(lost.is_empty(), "cut before change {cut_at}: {lost:?} are gone");
+            assert!(lost.is_empty(), "killed before change {cut_at}: lost {lost:?}");
         }
         append(&embedded.store(RegionId(1)), 900..901).await;
         embedded.close();
@@ -143,7 +145,7 @@ fn check(dir: &Path, wanted: &BTreeSet<(u16, u64)>, cut_at: u64) {
 }
 
 #[test]
-fn a_store_cut_short_between_any_two_changes_of_its_files_opens_with_everything() {
+fn a_store_killed_between_any_two_file_changes_reopens_with_all_acknowledged_data() {
     if !can_cut() {
         return;
     }
@@ -151,12 +153,12 @@ fn a_store_cut_short_between_any_two_changes_of_its_files_opens_with_everything(
     let whole = child(dir.path(), 0, u64::MAX);
     assert!(whole.ended.is_some_and(|status| status.success()), "{:?}", whole.ended);
     assert_eq!(acknowledged(&whole).len(), 60);
-    println!("{} changes of a first start", whole.changes);
+    println!("a first start makes {} file changes", whole.changes);
     for cut_at in cuts(whole.changes, 12) {
         let dir = tempfile::tempdir().unwrap();
         let first = child(dir.path(), 0, cut_at);
         check(dir.path(), &acknowledged(&first), cut_at);
-        // And a later start of what was left.
+        // Also crash a second start on the same directory.
         let later = child(dir.path(), 100, cut_at);
         let both = acknowledged(&first).union(&acknowledged(&later)).copied().collect();
         check(dir.path(), &both, cut_at);
@@ -164,7 +166,7 @@ fn a_store_cut_short_between_any_two_changes_of_its_files_opens_with_everything(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_first_hearth_up_cut_short_leaves_a_folder_that_the_next_one_takes() {
+async fn hearth_up_starts_on_a_directory_left_by_an_interrupted_first_start() {
     if !can_cut() {
         return;
     }
@@ -173,7 +175,7 @@ async fn a_first_hearth_up_cut_short_leaves_a_folder_that_the_next_one_takes() {
         up.args(["up", "--json", "--data"]).arg(dir);
         let dir = dir.to_owned();
         let (send, outcome) = std::sync::mpsc::sync_channel(1);
-        // Tracing is a thread's own.
+        // ptrace state belongs to the tracing thread.
         std::thread::spawn(move || {
             send.send(cut::run(&up, &dir, at, |line| line.contains("ready")))
         });
@@ -181,12 +183,12 @@ async fn a_first_hearth_up_cut_short_leaves_a_folder_that_the_next_one_takes() {
     };
     let whole = tempfile::tempdir().unwrap();
     let total = up(whole.path(), u64::MAX).changes;
-    println!("{total} changes of a first start");
+    println!("a first start makes {total} file changes");
     for cut_at in cuts(total, 3) {
         let dir = tempfile::tempdir().unwrap();
         let outcome = up(dir.path(), cut_at);
-        // The last changes are those of its end, and not always as many.
-        println!("cut before change {cut_at}, of {} done", outcome.changes);
+        // The last modifications happen during shutdown, and their number varies.
+        println!("killed before change {cut_at}; {} completed", outcome.changes);
         let mesh = Mesh::up_on(dir);
         let token = mesh.token("ann");
         let region = mesh.regions()[0].clone();
@@ -194,6 +196,6 @@ async fn a_first_hearth_up_cut_short_leaves_a_folder_that_the_next_one_takes() {
         let group = crate::group(&base, &token, "first", &[]).await;
         let send = json!({"conversation_id": group, "client_msg_id": "one", "body": "hello"});
         let sent = http::post(&base, "/v1/messages", &token, send).await;
-        assert_eq!(sent.status, 201, "cut before change {cut_at}: {}", sent.body);
+        assert_eq!(sent.status, 201, "killed before change {cut_at}: {}", sent.body);
     }
 }

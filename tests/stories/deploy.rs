@@ -1,4 +1,4 @@
-//! The program accepts everything that `deploy/` offers to operators.
+//! Tests that the program accepts the files in `deploy/`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,8 @@ fn deploy() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy")
 }
 
-/// Runs what the service `prepare` runs, twice as after a second `up`; the folder.
+/// Runs the script of the Compose service `prepare` on `folder`. Runs it twice, as a second `up`
+/// would.
 fn prepare(folder: &Path) {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let programs =
@@ -30,7 +31,7 @@ fn prepare(folder: &Path) {
 }
 
 #[test]
-fn every_node_of_the_compose_file_has_its_config_its_certificate_and_its_place() {
+fn every_node_in_the_compose_file_has_a_config_a_certificate_and_an_address() {
     let dir = tempfile::tempdir().unwrap();
     let folder = dir.path().join("config");
     prepare(&folder);
@@ -66,7 +67,7 @@ fn every_node_of_the_compose_file_has_its_config_its_certificate_and_its_place()
 }
 
 #[test]
-fn a_core_reads_its_config_and_looks_for_the_store_that_it_names() {
+fn a_core_reads_its_config_and_connects_to_the_configured_store() {
     let dir = tempfile::tempdir().unwrap();
     let folder = dir.path().join("config");
     prepare(&folder);

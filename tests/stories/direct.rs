@@ -1,4 +1,4 @@
-//! Direct conversations.
+//! Tests of direct conversations.
 
 use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::text;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_users_who_open_one_at_the_same_moment_get_the_same() {
+async fn two_users_who_open_a_direct_conversation_concurrently_get_the_same_one() {
     let mesh = Mesh::up();
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
@@ -26,7 +26,7 @@ async fn two_users_who_open_one_at_the_same_moment_get_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn both_sides_of_one_hear_each_other_and_nobody_else_gets_in() {
+async fn a_direct_conversation_delivers_to_both_users_and_rejects_everyone_else() {
     let mesh = Mesh::up();
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[1]));

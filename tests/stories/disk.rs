@@ -1,4 +1,5 @@
-//! The disk of a local mesh runs full, and has room again; that of one region errs, and is mended.
+//! Tests of disk failures on a local mesh: a disk that fills up and is freed, and a region's disk
+//! that fails and is repaired.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,11 +12,11 @@ use serde_json::{Value, json};
 
 const MIB: usize = 1024 * 1024;
 
-/// A small file system of its own, to be put below a folder.
-struct Small(PathBuf);
+/// A small tmpfs that is mounted on a directory.
+struct SmallDisk(PathBuf);
 
-impl Small {
-    /// None: it cannot be mounted here; a line says so.
+impl SmallDisk {
+    /// Mounts the file system. Returns `None` and reports a skipped test if mounting fails.
     fn mount(mib: usize) -> Option<(Self, tempfile::TempDir)> {
         let dir = tempfile::tempdir().unwrap();
         let mount = Command::new("mount")
@@ -25,12 +26,13 @@ impl Small {
         if mount.is_ok_and(|mount| mount.status.success()) {
             return Some((Self(dir.path().to_owned()), dir));
         }
-        test_cluster::skip("a small file system can be mounted by root alone");
+        test_cluster::skip("mounting a tmpfs requires root");
         None
     }
 
-    /// Takes what is left of it, but for so much. Never the last byte: a copy that writes at that
-    /// moment would have failed, before it could say that it is full.
+    /// Fills the file system, leaving `but_mib` MiB free. Some space must remain, because a replica
+    /// that is writing at that moment would otherwise fail before it could report that the disk is
+    /// full.
     fn fill(&self, but_mib: usize) {
         let told =
             Command::new("df").args(["--output=avail", "-B1"]).arg(&self.0).output().unwrap();
@@ -44,7 +46,7 @@ impl Small {
     }
 }
 
-impl Drop for Small {
+impl Drop for SmallDisk {
     fn drop(&mut self) {
         let _ = Command::new("umount").args(["--lazy".as_ref(), self.0.as_os_str()]).status();
         let _ = fs::remove_dir(&self.0);
@@ -63,15 +65,15 @@ fn is_private(dir: &Path) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: disks"]
-async fn a_full_disk_refuses_at_once_and_says_so_everywhere_until_there_is_room() {
-    // 5 % of it is the reserve: 12 MiB.
-    let Some((disk, dir)) = Small::mount(240) else { return };
+async fn a_full_disk_rejects_writes_immediately_and_is_reported_until_space_is_freed() {
+    // The store reserves 5 % of the disk, which is 12 MiB.
+    let Some((disk, dir)) = SmallDisk::mount(240) else { return };
     let mesh = Mesh::up_on(dir);
     assert!(is_private(&mesh.dir().join(&mesh.regions()[0])));
     let region = mesh.regions()[0].clone();
     let (base, admin) = (mesh.edge(&region), mesh.admin(&region));
     let token = mesh.token("ann");
-    // Bob listens through all of it.
+    // Bob stays connected throughout.
     let mut bob = Socket::session(&base, &mesh.token("bob")).await;
     let group = crate::group(&base, &token, "full", &["bob"]).await;
     bob.next_of("conversation.joined").await;
@@ -90,16 +92,17 @@ async fn a_full_disk_refuses_at_once_and_says_so_everywhere_until_there_is_room(
     })
     .await;
     assert_eq!((refused.status, refused.code()), (503, "home_unavailable"), "{}", refused.body);
-    // The edge's own words after thirty seconds would be others.
+    // The error must come from the store. The edge's own timeout error after thirty seconds has a
+    // different text.
     let said = refused.body["detail"].as_str().unwrap();
     assert!(said.contains("is full"), "{said}");
     let ready = http::request("GET", &admin, "/readyz", None, "").await.unwrap();
     assert_eq!(ready.status, 503);
-    assert!(ready.body.to_string().contains("store: the disk of the copy"), "{}", ready.body);
+    assert!(ready.body.to_string().contains("store: the disk of the replica"), "{}", ready.body);
     for status in statuses(&mesh) {
         assert_eq!(status["store"]["state"], "full", "{status}");
     }
-    assert!(mesh.must(&["region", "status"]).contains("store: the disk of the copy"));
+    assert!(mesh.must(&["region", "status"]).contains("store: the disk of the replica"));
     let full = format!("hearth_store_copy{{region=\"{region}\",state=\"full\"}} 1");
     eventually("a metric", || async {
         let metrics = http::request("GET", &admin, "/metrics", None, "").await.unwrap();
@@ -119,7 +122,7 @@ async fn a_full_disk_refuses_at_once_and_says_so_everywhere_until_there_is_room(
     .await;
     let bodies = http::history(&base, &group, &token).await;
     assert_eq!(bodies.len(), sends + 1, "each once");
-    eventually("an index that has caught up", || async {
+    eventually("the index to catch up", || async {
         (search().await.body["hits"].as_array()?.len() == bodies.len().min(100)).then_some(())
     })
     .await;
@@ -127,21 +130,22 @@ async fn a_full_disk_refuses_at_once_and_says_so_everywhere_until_there_is_room(
         assert_eq!(
             bob.next_of("message.new").await["payload"]["seq"],
             seq,
-            "the same session, without a hole"
+            "the same session receives every message without a gap"
         );
     }
     drop(mesh);
 }
 
-/// A disk with an ext4 of its own, which the kernel makes read-only at its first error.
-struct Fragile {
+/// A loop device with an ext4 file system, which the kernel remounts read-only on the first error.
+struct FaultyDisk {
     image: tempfile::NamedTempFile,
     device: String,
     at: PathBuf,
 }
 
-impl Fragile {
-    /// None: it cannot be had here; a line says so.
+impl FaultyDisk {
+    /// Creates and mounts the disk. Returns `None` and reports a skipped test if that is not
+    /// possible.
     fn mount(at: &Path) -> Option<Self> {
         let image = tempfile::NamedTempFile::new().unwrap();
         image.as_file().set_len(512 * MIB as u64).unwrap();
@@ -150,7 +154,7 @@ impl Fragile {
         let device = run("mkfs.ext4", &["-q", "-F", &file])
             .and_then(|_| run("losetup", &["--find", "--show", &file]));
         let Some(device) = device else {
-            test_cluster::skip("a disk of its own takes root, a loop device and mkfs.ext4");
+            test_cluster::skip("disk error tests require root, a loop device and mkfs.ext4");
             return None;
         };
         let disk = Self { image, device: device.trim().to_owned(), at: at.to_owned() };
@@ -163,7 +167,7 @@ impl Fragile {
         run("mount", &["-t", "ext4", "-o", "errors=remount-ro", &self.device, at]).is_some()
     }
 
-    /// As when the kernel finds a damaged block.
+    /// Triggers a file system error, as if the kernel had found a damaged block.
     fn err(&self) {
         let name = self.device.trim_start_matches("/dev/");
         fs::write(format!("/sys/fs/ext4/{name}/trigger_fs_error"), "1").unwrap();
@@ -171,21 +175,25 @@ impl Fragile {
         assert_eq!(error.kind(), std::io::ErrorKind::ReadOnlyFilesystem);
     }
 
-    /// What its operator does: takes it out, checks it, and puts it back.
-    async fn mend(&self) {
+    /// Unmounts, checks and remounts the disk, as an operator would.
+    async fn repair(&self) {
         run("umount", &["--lazy", self.at.to_str().unwrap()]).unwrap();
-        eventually("a disk that nobody uses, checked", || async {
-            // 1: errors were corrected. 8: somebody still has it.
+        eventually("e2fsck to succeed on the unused disk", || async {
+            // Exit code 1 means that errors were corrected, and 8 that the device is still in use.
             let check = Command::new("e2fsck").args(["-f", "-y", &self.device]).output().unwrap();
             matches!(check.status.code(), Some(0 | 1)).then_some(())
         })
         .await;
-        assert_eq!(fs::read_dir(&self.at).unwrap().count(), 0, "nothing is filled below it");
+        assert_eq!(
+            fs::read_dir(&self.at).unwrap().count(),
+            0,
+            "nothing may be written under the mount point"
+        );
         assert!(self.is_mounted_again());
     }
 }
 
-impl Drop for Fragile {
+impl Drop for FaultyDisk {
     fn drop(&mut self) {
         run("umount", &["--lazy", self.at.to_str().unwrap()]);
         run("losetup", &["--detach", &self.device]);
@@ -193,7 +201,7 @@ impl Drop for Fragile {
     }
 }
 
-/// What a command says when it succeeds.
+/// Runs a command, and returns its output if it succeeds.
 fn run(program: &str, args: &[&str]) -> Option<String> {
     let output = Command::new(program).args(args).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
@@ -201,10 +209,10 @@ fn run(program: &str, args: &[&str]) -> Option<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: disks"]
-async fn a_disk_that_becomes_read_only_stops_one_copy_which_is_back_when_the_disk_is_mended() {
+async fn a_read_only_disk_stops_one_replica_which_recovers_when_the_disk_is_repaired() {
     let dir = tempfile::tempdir().unwrap();
     let region = "eu-west";
-    let Some(disk) = Fragile::mount(&dir.path().join(region)) else { return };
+    let Some(disk) = FaultyDisk::mount(&dir.path().join(region)) else { return };
     let mesh = Mesh::up_on(dir);
     let (base, admin, token) = (mesh.edge(region), mesh.admin(region), mesh.token("ann"));
     let group = async |durability: &str| {
@@ -222,17 +230,21 @@ async fn a_disk_that_becomes_read_only_stops_one_copy_which_is_back_when_the_dis
     let refused = send(&here, "beside").await;
     assert_eq!((refused.status, refused.code()), (503, "home_unavailable"), "{}", refused.body);
     let said = refused.body["detail"].as_str().unwrap();
-    // Whoever wrote first met the error itself.
+    // The first writer gets the original I/O error.
     let is_told =
         ["Read-only file system", "Input/output error"].iter().any(|it| said.contains(it));
     assert!(said.contains("cannot be written: ") && is_told, "{said}");
-    assert_eq!(send(&everywhere, "beside").await.status, 201, "two of three copies take it");
+    assert_eq!(
+        send(&everywhere, "beside").await.status,
+        201,
+        "two of three replicas accept the write"
+    );
     let ready = http::request("GET", &admin, "/readyz", None, "").await.unwrap();
     assert_eq!(ready.status, 503, "{}", ready.body);
-    assert!(ready.body.to_string().contains("store: the copy in eu-west"), "{}", ready.body);
+    assert!(ready.body.to_string().contains("store: the replica in eu-west"), "{}", ready.body);
 
-    disk.mend().await;
-    eventually("a disk that takes it", || async {
+    disk.repair().await;
+    eventually("the repaired disk to accept the write", || async {
         let answer = send(&here, "beside").await;
         [200, 201].contains(&answer.status).then_some(())
     })

@@ -1,4 +1,4 @@
-//! Nodes, regions and links that go away while people talk.
+//! Tests in which nodes, regions and links fail while users send messages.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 use crate::group;
 
-/// A user who talks through one edge, one message after the other, and never gives up.
-struct Talker {
+/// A user who sends messages through one edge, one at a time, and retries until each succeeds.
+struct SequentialSender {
     edge: String,
     token: String,
     conversation: String,
@@ -23,7 +23,7 @@ struct Talker {
     errors: Vec<Value>,
 }
 
-impl Talker {
+impl SequentialSender {
     async fn new(edge: &str, token: &str, conversation: &str) -> Self {
         let socket = Socket::session(edge, token).await;
         let (edge, token, conversation) =
@@ -31,7 +31,7 @@ impl Talker {
         Self { edge, token, conversation, socket, said: 0, epochs: Vec::new(), errors: Vec::new() }
     }
 
-    /// Says the next thing; returns when it is acknowledged.
+    /// Sends the next message and waits for its acknowledgement.
     async fn say(&mut self) {
         self.said += 1;
         let id = format!("m{}", self.said);
@@ -60,12 +60,12 @@ impl Talker {
         }
     }
 
-    /// Everything that was acknowledged is in the history, once and in order, and came live in
-    /// order.
+    /// Asserts that every acknowledged message was delivered live in order, and is in the history
+    /// exactly once and in order. Returns the first and last epoch.
     async fn check(mut self) -> (u64, u64) {
         for n in 1..=self.said {
             let new = self.socket.next_of("message.new").await;
-            assert_eq!(new["payload"]["seq"], n, "live, in order");
+            assert_eq!(new["payload"]["seq"], n, "live events arrive in order");
         }
         let history = http::history(&self.edge, &self.conversation, &self.token).await;
         let bodies: Vec<_> =
@@ -73,23 +73,19 @@ impl Talker {
         let said: Vec<_> = (1..=self.said).map(|n| format!("line {n}")).collect();
         assert_eq!(bodies, said);
         assert!(history.iter().enumerate().all(|(n, message)| message["seq"] == n as u64 + 1));
-        assert!(self.epochs.is_sorted(), "epoch never falls: {:?}", self.epochs);
-        assert_eq!(
-            self.errors,
-            Vec::<Value>::new(),
-            "a pause, but no error that a client must handle"
-        );
+        assert!(self.epochs.is_sorted(), "the epoch must never decrease: {:?}", self.epochs);
+        assert_eq!(self.errors, Vec::<Value>::new(), "clients may see a pause, but no error");
         (self.epochs[0], *self.epochs.last().unwrap())
     }
 }
 
-/// A mesh, and somebody in the last region who talks in a group whose home is the first.
-async fn a_talk(mesh: &Mesh) -> Talker {
+/// Starts a sender in the last region, in a group whose home is the first region.
+async fn start_sender(mesh: &Mesh) -> SequentialSender {
     let regions = mesh.regions();
     let (home, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
     let ann = mesh.token("ann");
     let conversation = group(&home, &ann, "tea", &[]).await;
-    let mut talker = Talker::new(&far, &ann, &conversation).await;
+    let mut talker = SequentialSender::new(&far, &ann, &conversation).await;
     for _ in 0..20 {
         talker.say().await;
     }
@@ -101,14 +97,14 @@ async fn view(mesh: &Mesh, edge: &str, conversation: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_home_region_dies_under_load_and_comes_back() {
+async fn a_home_region_is_killed_under_load_and_restored_without_message_loss() {
     let mesh = Mesh::for_load("three-regions");
     let home = mesh.regions()[0].clone();
-    let mut talker = a_talk(&mesh).await;
+    let mut talker = start_sender(&mesh).await;
     mesh.must(&["region", "kill", &home]);
     let killed = Instant::now();
     talker.say().await;
-    println!("the pause that a client saw: {:.2?}, detection and claim", killed.elapsed());
+    println!("pause seen by the client, including detection and claim: {:.2?}", killed.elapsed());
     for _ in 0..50 {
         talker.say().await;
     }
@@ -119,9 +115,9 @@ async fn a_home_region_dies_under_load_and_comes_back() {
     for _ in 0..50 {
         talker.say().await;
     }
-    // Its own cores take it back, and it is served without a break.
+    // The home region's cores take the shard back without interrupting service.
     let (edge, conversation) = (talker.edge.clone(), talker.conversation.clone());
-    eventually("the home region serves again", || async {
+    eventually("the home region to serve the shard again", || async {
         let view = view(&mesh, &edge, &conversation).await;
         (view["acting_region"] == json!(home)).then_some(())
     })
@@ -130,24 +126,31 @@ async fn a_home_region_dies_under_load_and_comes_back() {
         talker.say().await;
     }
     let (first, last) = talker.check().await;
-    assert!(last >= first + 2, "two takeovers, two new epochs at least: {first} -> {last}");
+    assert!(
+        last >= first + 2,
+        "two takeovers must advance the epoch by at least two: {first} -> {last}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_owner_core_dies_and_its_neighbour_goes_on() {
+async fn another_core_in_the_region_takes_over_when_the_owner_dies() {
     let mesh = Mesh::for_load("three-regions");
     let home = mesh.regions()[0].clone();
-    let mut talker = a_talk(&mesh).await;
-    // Whichever core owns the shard: each of them dies and comes back.
+    let mut talker = start_sender(&mesh).await;
+    // Either core may own the shard, so kill and restore each in turn.
     for core in ["r1/core/1", "r1/core/2"] {
         mesh.must(&["node", "kill", core]);
         for _ in 0..20 {
             talker.say().await;
         }
         let acting = view(&mesh, &talker.edge, &talker.conversation).await;
-        assert_eq!(acting["acting_region"], json!(home), "the region lives, so it stays at home");
+        assert_eq!(
+            acting["acting_region"],
+            json!(home),
+            "the shard stays in its home region while the region is up"
+        );
         mesh.must(&["node", "restore", core]);
-        eventually("both cores own shards again", || async {
+        eventually("both cores to own shards again", || async {
             let status = mesh.must(&["region", "status", "--json"]);
             let region: Value = serde_json::from_str(status.lines().next().unwrap()).unwrap();
             let owners: std::collections::BTreeSet<_> = region["shards"]
@@ -164,14 +167,14 @@ async fn the_owner_core_dies_and_its_neighbour_goes_on() {
         }
     }
     let (first, last) = talker.check().await;
-    assert!(last > first, "a takeover, a new epoch: {first} -> {last}");
+    assert!(last > first, "a takeover must advance the epoch: {first} -> {last}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drained_region_hands_over_without_a_single_error() {
     let mesh = Mesh::for_load("three-regions");
     let home = mesh.regions()[0].clone();
-    let mut talker = a_talk(&mesh).await;
+    let mut talker = start_sender(&mesh).await;
     let at_home = Socket::session(&mesh.edge(&home), &mesh.token("ann")).await;
     let mut drain =
         mesh.command(&["region", "drain", &home]).stdout(Stdio::null()).spawn().unwrap();
@@ -187,7 +190,7 @@ async fn a_drained_region_hands_over_without_a_single_error() {
     }
     let acting = view(&mesh, &talker.edge, &talker.conversation).await;
     assert_ne!(acting["acting_region"], json!(home));
-    // Open sessions are told where to go, and new ones are refused.
+    // Open sessions receive alternative edges, and new sessions are rejected.
     let mut at_home = at_home;
     let goaway = at_home.next_of("goaway").await;
     assert!(!goaway["payload"]["alternatives"].as_array().unwrap().is_empty(), "{goaway}");
@@ -203,18 +206,22 @@ async fn a_drained_region_hands_over_without_a_single_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_link_of_three_is_cut_and_everything_goes_round() {
+async fn traffic_is_relayed_when_one_of_three_links_is_cut() {
     let mesh = Mesh::for_load("three-regions");
     let regions = mesh.regions();
-    let mut talker = a_talk(&mesh).await;
+    let mut talker = start_sender(&mesh).await;
     mesh.must(&["link", "cut", &regions[0], &regions[2]]);
-    // They take longer than a dead region would be noticed in.
+    // Keep sending for longer than it takes to detect a dead region.
     for _ in 0..300 {
         talker.say().await;
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let acting = view(&mesh, &talker.edge, &talker.conversation).await;
-    assert_eq!(acting["acting_region"], json!(regions[0]), "a cut link is not a dead region");
+    assert_eq!(
+        acting["acting_region"],
+        json!(regions[0]),
+        "a cut link must not be mistaken for a dead region"
+    );
     mesh.must(&["link", "heal", &regions[0], &regions[2]]);
     for _ in 0..20 {
         talker.say().await;
@@ -232,7 +239,7 @@ async fn nine_chat_logs_survive_the_loss_and_the_return_of_a_region() {
     replay.until_acked(10).await;
     mesh.must(&["region", "kill", &regions[0]]);
     replay.assert_running();
-    eventually("another region serves the shards of the lost one", || async {
+    eventually("another region to serve the lost region's shards", || async {
         let status = mesh.must(&["region", "status", "--json"]);
         let survivors = status.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
         let mut shards = survivors.flat_map(|region| region["shards"].as_array().unwrap().clone());

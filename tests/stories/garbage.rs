@@ -1,4 +1,4 @@
-//! Bad input gets a clear error with a stable code, and nothing is lost.
+//! Tests that invalid input produces a clear error with a stable code, and that no data is lost.
 
 use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
@@ -9,7 +9,7 @@ use tokio_tungstenite::tungstenite::Message;
 use crate::group;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bad_frame_gets_an_error_and_the_session_lives_on() {
+async fn an_invalid_frame_gets_an_error_and_the_session_stays_open() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let edge = mesh.edge(&mesh.regions()[0]);
     let ann = mesh.token("ann");
@@ -39,9 +39,9 @@ async fn a_bad_frame_gets_an_error_and_the_session_lives_on() {
         ("a body of the wrong type", send(r#"{"body":{}}"#), "bad_frame"),
         ("an empty body", send(r#"{"body":""}"#), "bad_request"),
         ("a body over its limit", long, "too_large"),
-        ("a reply to what is not there", send(r#"{"body":"x","reply_to":99}"#), "bad_request"),
+        ("a reply to a nonexistent message", send(r#"{"body":"x","reply_to":99}"#), "bad_request"),
         (
-            "a conversation that is none",
+            "an invalid conversation id",
             r#"{"type":"message.send","id":"x","conversation_id":"cnv_x","client_msg_id":"c","payload":{"body":"x"}}"#
                 .into(),
             "bad_frame",
@@ -49,7 +49,7 @@ async fn a_bad_frame_gets_an_error_and_the_session_lives_on() {
     ];
     for (n, (what, text, code)) in cases.into_iter().enumerate() {
         if n % 10 == 9 {
-            // Enough bad frames are abuse: go on in a fresh session.
+            // Too many invalid frames count as abuse, so continue in a new session.
             socket = Socket::session(&edge, &ann).await;
         }
         socket.send_raw(Message::text(text)).await.unwrap();
@@ -78,12 +78,12 @@ async fn binary_oversized_and_abusive_sessions_are_closed_with_their_code() {
         }
     }
     assert_eq!(socket.until_closed().await, Some(1008));
-    // The edge is none the worse for it.
+    // The edge still accepts sessions.
     Socket::session(&edge, &ann).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bad_request_gets_a_problem_with_a_code() {
+async fn an_invalid_request_gets_a_problem_response_with_an_error_code() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let edge = mesh.edge(&mesh.regions()[0]);
     let ann = mesh.token("ann");
@@ -127,8 +127,8 @@ async fn a_bad_request_gets_a_problem_with_a_code() {
     ];
     for (method, path, body, status, code) in cases {
         let answer = http::request(method, &edge, path, Some(&ann), body.to_owned()).await;
-        // A server may stop reading what is far too large.
-        let Ok(answer) = answer else { panic!("{method} {path}: nobody answered") };
+        // The server may stop reading a body that is far too large.
+        let Ok(answer) = answer else { panic!("{method} {path}: no response") };
         assert_eq!(
             (answer.status, answer.code()),
             (status, code),

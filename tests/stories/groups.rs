@@ -1,24 +1,24 @@
-//! Groups: who is in, who may do what.
+//! Tests of group membership and permissions.
 
-use hearth_stories::http::{self, Answer};
+use hearth_stories::http::{self, HttpResponse};
 use hearth_stories::mesh::{Mesh, load_world};
 use hearth_stories::socket::Socket;
 use serde_json::{Value, json};
 
 use crate::{group, text};
 
-async fn change(edge: &str, conversation: &str, token: &str, what: Value) -> Answer {
+async fn change(edge: &str, conversation: &str, token: &str, what: Value) -> HttpResponse {
     http::post(edge, &format!("/v1/groups/{conversation}/members"), token, what).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn roles_say_who_may_do_what() {
+async fn roles_determine_what_each_member_may_do() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let edge = mesh.edge(&mesh.regions()[0]);
     let [ann, bob, cid] = ["ann", "bob", "cid"].map(|user| mesh.token(user));
     let conversation = group(&edge, &ann, "tea", &["bob", "cid"]).await;
 
-    // A member may not add, remove others or promote.
+    // An ordinary member may not add, remove or promote other users.
     for what in
         [json!({"add": ["dan"]}), json!({"remove": ["cid"]}), json!({"roles": {"bob": "admin"}})]
     {
@@ -33,7 +33,7 @@ async fn roles_say_who_may_do_what() {
     let refused = change(&edge, &conversation, &bob, json!({"remove": ["ann"]})).await;
     assert_eq!((refused.status, refused.code()), (403, "forbidden"));
 
-    // All or nothing: the forbidden half takes the allowed one with it.
+    // The change is atomic, so the forbidden part also prevents the allowed part.
     let refused =
         change(&edge, &conversation, &bob, json!({"add": ["fay"], "remove": ["ann"]})).await;
     assert_eq!(refused.status, 403);
@@ -47,7 +47,7 @@ async fn roles_say_who_may_do_what() {
     assert_eq!(members, ["ann", "bob", "cid", "dan"]);
     assert_eq!(view["members"][1]["role"], "admin");
 
-    // Anyone may leave; who has left neither reads nor writes.
+    // Any member may leave, and can then neither read nor write.
     assert_eq!(change(&edge, &conversation, &cid, json!({"remove": ["cid"]})).await.status, 200);
     let gone = http::get(&edge, &format!("/v1/groups/{conversation}"), &cid).await;
     assert_eq!((gone.status, gone.code()), (403, "not_a_member"));
@@ -67,7 +67,7 @@ async fn roles_say_who_may_do_what() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_hears_from_being_added_until_being_removed() {
+async fn a_member_receives_events_from_being_added_until_being_removed() {
     let mesh = Mesh::up();
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[1]));
@@ -86,7 +86,7 @@ async fn a_member_hears_from_being_added_until_being_removed() {
     let updated = anns.next_of("conversation.updated").await;
     let added = json!([{"user_id": "bob", "role": "member"}]);
     let told = json!({"ver": 3, "epoch": 1, "by": "ann", "added": added, "member_count": 2});
-    assert_eq!(updated["payload"], told, "what changed and nothing else");
+    assert_eq!(updated["payload"], told, "the event contains only the fields that changed");
     anns.send_message(&conversation, "2", "welcome").await.unwrap();
     let heard = bobs.next_of("message.new").await;
     assert_eq!((&heard["payload"]["seq"], &heard["payload"]["ver"]), (&json!(2), &json!(4)));
@@ -95,7 +95,7 @@ async fn a_member_hears_from_being_added_until_being_removed() {
     bobs.next_of("conversation.left").await;
     anns.send_message(&conversation, "3", "without bob").await.unwrap();
     anns.next_where("its ack", |frame| frame["type"] == "message.ack" && frame["re"] == "3").await;
-    // The next frame for bob answers the ping. The message never comes.
+    // Bob's next frame is the pong, which shows that the message was not delivered.
     bobs.send(json!({"id": "p", "type": "ping"})).await.unwrap();
     let next = bobs
         .next_where("anything", |frame| frame["type"] == "pong" || frame["type"] == "message.new")
@@ -107,7 +107,7 @@ async fn a_member_hears_from_being_added_until_being_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tenant_may_ask_that_members_have_connected_once() {
+async fn a_tenant_can_require_that_members_have_connected_before() {
     let world = tempfile::NamedTempFile::new().unwrap();
     let strict =
         load_world("one-region").replace("[[tenant]]\n", "[[tenant]]\nknown_members_only = true\n");
@@ -122,7 +122,7 @@ async fn a_tenant_may_ask_that_members_have_connected_once() {
         let with = json!({"kind": "direct", "user_id": with});
         http::post(&edge, "/v1/conversations", &ann, with).await
     };
-    let refused = |answer: &Answer, who: &str| {
+    let refused = |answer: &HttpResponse, who: &str| {
         assert_eq!((answer.status, answer.code()), (404, "not_found"));
         assert!(answer.body["detail"].as_str().unwrap().starts_with(who), "{}", answer.body);
     };
@@ -135,13 +135,13 @@ async fn a_tenant_may_ask_that_members_have_connected_once() {
     let group = text(&group.body["conversation_id"]);
     refused(&change(&edge, &group, &ann, json!({"add": ["bob", "cid"]})).await, "cid");
 
-    // Without a stream of events, an inbox does.
+    // Reading the inbox also counts as connecting.
     assert_eq!(http::get(&edge, "/v1/inbox", &cid).await.status, 200);
     assert_eq!(change(&edge, &group, &ann, json!({"add": ["cid"]})).await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_who_is_removed_between_two_polls_is_told_once() {
+async fn a_member_who_is_removed_between_two_polls_is_notified_once() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let (edge, ann, bob) = (mesh.edge(&mesh.regions()[0]), mesh.token("ann"), mesh.token("bob"));
     let has_conversations = async |count: usize| {

@@ -1,14 +1,14 @@
-//! A message's life, and that of its retries.
+//! Tests of the lifecycle of a message, including retries.
 
 use hearth_stories::mesh::Mesh;
-use hearth_stories::socket::{Got, Socket};
+use hearth_stories::socket::{Received, Socket};
 use hearth_stories::{eventually, http};
 use serde_json::json;
 
 use crate::group;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_crosses_the_mesh_and_is_there_ever_after() {
+async fn a_message_is_delivered_across_regions_and_survives_a_restart() {
     let mut mesh = Mesh::up();
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
@@ -17,7 +17,7 @@ async fn a_message_crosses_the_mesh_and_is_there_ever_after() {
     let mut at_far = Socket::session(&far, &bob).await;
     let conversation = group(&near, &ann, "tea", &["bob"]).await;
 
-    // Both sides learn of the group without asking.
+    // Both users are notified of the new group.
     for socket in [&mut at_near, &mut at_far] {
         let joined = socket.next_of("conversation.joined").await;
         assert_eq!(joined["conversation_id"], conversation);
@@ -44,7 +44,7 @@ async fn a_message_crosses_the_mesh_and_is_there_ever_after() {
     at_far.send(json!({"id": "p", "type": "ping"})).await.unwrap();
     assert_eq!(at_far.next_of("pong").await["re"], "p");
 
-    // History, from every region's edge, and the inbox.
+    // Check the history at every region's edge, and the inbox.
     for region in &regions {
         let history = http::history(&mesh.edge(region), &conversation, &bob).await;
         assert_eq!(history.len(), 1);
@@ -58,7 +58,7 @@ async fn a_message_crosses_the_mesh_and_is_there_ever_after() {
         (&json!(1), &json!("tea"), &json!("group"))
     );
 
-    // All of it is there after the end and another start.
+    // Everything survives a shutdown and restart.
     mesh.end();
     mesh.start();
     let history = http::history(&mesh.edge(&regions[1]), &conversation, &bob).await;
@@ -67,7 +67,7 @@ async fn a_message_crosses_the_mesh_and_is_there_ever_after() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mesh_that_ends_answers_its_sessions_tells_them_and_closes_with_1001() {
+async fn on_shutdown_sessions_get_their_acks_a_goaway_and_close_code_1001() {
     let mut mesh = Mesh::up_with(&["--world", "one-region"]);
     let edge = mesh.edge(&mesh.regions()[0]);
     let ann = mesh.token("ann");
@@ -80,12 +80,12 @@ async fn a_mesh_that_ends_answers_its_sessions_tells_them_and_closes_with_1001()
     let (mut acked, mut told) = (0, None);
     let code = loop {
         match socket.next().await {
-            Got::Frame(frame) => match frame["type"].as_str() {
+            Received::Frame(frame) => match frame["type"].as_str() {
                 Some("message.ack") => acked += 1,
                 Some("goaway") => told = Some(frame["payload"]["alternatives"].clone()),
                 _ => {}
             },
-            Got::Closed(code) => break code,
+            Received::Closed(code) => break code,
         }
     };
     ending.await.unwrap();
@@ -94,7 +94,7 @@ async fn a_mesh_that_ends_answers_its_sessions_tells_them_and_closes_with_1001()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn retries_are_one_message_and_another_body_is_refused() {
+async fn retries_are_deduplicated_and_a_different_body_is_rejected() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let edge = mesh.edge(&mesh.regions()[0]);
     let (ann, bob) = (mesh.token("ann"), mesh.token("bob"));
@@ -118,14 +118,14 @@ async fn retries_are_one_message_and_another_body_is_refused() {
     assert_eq!(error["payload"]["code"], "client_msg_id_reused");
     assert_eq!((&error["re"], &error["client_msg_id"]), (&json!("same"), &json!("same")));
 
-    // The id is the sender's own: another sender may use the same.
+    // Ids are scoped to the sender, so another sender may use the same id.
     let bobs = http::post(&edge, "/v1/messages", &bob, post("same", "mine")).await;
     assert_eq!((bobs.status, &bobs.body["seq"]), (201, &json!(2)));
     assert_eq!(http::history(&edge, &conversation, &bob).await.len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sync_sends_what_was_missed_in_order() {
+async fn sync_sends_the_missed_messages_in_order() {
     let mesh = Mesh::for_load("one-region");
     let edge = mesh.edge(&mesh.regions()[0]);
     let (ann, bob) = (mesh.token("ann"), mesh.token("bob"));
@@ -150,7 +150,7 @@ async fn sync_sends_what_was_missed_in_order() {
     socket.send_message(&conversation, "after", "live again").await.unwrap();
     assert_eq!(socket.next_of("message.new").await["payload"]["seq"], 451);
 
-    // Pages of history, in both directions.
+    // Page through the history in both directions.
     let page = |query: &str| format!("/v1/conversations/{conversation}/messages?{query}");
     let newest = http::get(&edge, &page("limit=3"), &bob).await.body;
     let seqs: Vec<_> =
@@ -171,7 +171,7 @@ async fn sync_sends_what_was_missed_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_inbox_counts_what_is_unread() {
+async fn the_inbox_counts_the_unread_messages() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let edge = mesh.edge(&mesh.regions()[0]);
     let (ann, bob) = (mesh.token("ann"), mesh.token("bob"));
@@ -185,8 +185,9 @@ async fn the_inbox_counts_what_is_unread() {
         }
         ids.push(id);
     }
-    // Membership reaches a user's own stream a moment after the group is made, and the head of
-    // another shard's conversation reaches an inbox a moment after the ack.
+    // The inbox is eventually consistent. A membership reaches the user's stream shortly after the
+    // group is created, and the head of a conversation in another shard reaches the inbox shortly
+    // after the ack.
     eventually("three conversations with three unread in bob's inbox", || async {
         let inbox = http::get(&edge, "/v1/inbox", &bob).await;
         let rows = inbox.body["conversations"].as_array().unwrap();
@@ -208,7 +209,7 @@ async fn the_inbox_counts_what_is_unread() {
     seen.sort();
     ids.sort();
     assert_eq!(seen, ids);
-    // Own sends count as read.
+    // A user's own messages count as read.
     eventually("nothing unread in ann's inbox", || async {
         let own = http::get(&edge, "/v1/inbox", &ann).await;
         let rows = own.body["conversations"].as_array().unwrap();

@@ -1,4 +1,4 @@
-//! A conversation moves from region to region and back while people in all of them write in it.
+//! Tests that move a conversation between regions while users in all regions write to it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,10 +15,10 @@ use wire::{ClientMsgId, ConversationId, Epoch, UserId};
 use crate::{group, make_group};
 
 const PEOPLE: [&str; 3] = ["ann", "bob", "cem"];
-/// Said by each at least.
+/// Minimum number of messages that each user sends.
 const LINES: usize = 8;
 
-/// A user who talks through one edge. The body of each message is its id.
+/// A user who sends messages through one edge. The body of each message is its id.
 struct Person {
     user: &'static str,
     socket: Socket,
@@ -35,10 +35,7 @@ impl Person {
         self.socket.send_message(conversation, &id, &id).await.unwrap();
         loop {
             let frame = self.hear().await;
-            assert_ne!(
-                frame["type"], "error",
-                "a pause, but no error that a client must handle: {frame}"
-            );
+            assert_ne!(frame["type"], "error", "clients may see a pause, but no error: {frame}");
             if frame["type"] == "message.ack" && frame["re"] == *id {
                 let payload = &frame["payload"];
                 let number = |field: &str| payload[field].as_u64().unwrap();
@@ -71,12 +68,12 @@ impl Person {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_multi_region_conversation_moves_while_people_write() {
+async fn a_multi_region_conversation_moves_while_users_write() {
     moves_back_and_forth("multi-region").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_single_region_conversation_moves_while_people_write() {
+async fn a_single_region_conversation_moves_while_users_write() {
     moves_back_and_forth("region").await;
 }
 
@@ -92,7 +89,7 @@ async fn moves_back_and_forth(durability: &str) {
         let socket = Socket::session(&mesh.edge(region), token).await;
         people.push(Person { user, socket, sent: vec![], acks: vec![], shown: vec![] });
     }
-    // Everyone joins before anyone speaks.
+    // All users connect before the first message is sent.
     let talks = people.into_iter().map(|mut person| {
         let (conversation, stop) = (conversation.clone(), Arc::clone(&stop));
         tokio::spawn(async move {
@@ -168,7 +165,7 @@ async fn moves_back_and_forth(durability: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_impossible_move_is_refused_with_the_reason() {
+async fn an_impossible_move_is_rejected_with_the_reason() {
     let mesh = Mesh::for_load("three-regions");
     let regions = mesh.regions();
     let ann = mesh.token("ann");

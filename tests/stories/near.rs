@@ -1,4 +1,5 @@
-//! Users read in their own region what another one serves.
+//! Tests that users read from their own region's replica when another region serves the
+//! conversation.
 
 use std::time::Duration;
 
@@ -7,8 +8,8 @@ use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
 use serde_json::{Value, json};
 
-/// Pages that edges have read in a region beside them, and at homes. A mesh on one machine has one
-/// set of counters.
+/// Returns the number of pages that edges have read from a local replica and from the home region.
+/// A local mesh has one set of counters for all nodes.
 async fn reads(mesh: &Mesh) -> [u64; 2] {
     let admin = mesh.admin(&mesh.regions()[1]);
     [
@@ -17,8 +18,8 @@ async fn reads(mesh: &Mesh) -> [u64; 2] {
     ]
 }
 
-/// Scrolls back from the newest message to the first, four at a time. Returns how many pages that
-/// took.
+/// Pages from the newest message back to the first, four messages at a time. Returns the number of
+/// pages.
 async fn scroll(edge: &str, token: &str, id: &str, messages: u64) -> u64 {
     let (mut before, mut pages) = (messages + 1, 0);
     while before > 1 {
@@ -34,8 +35,8 @@ async fn scroll(edge: &str, token: &str, id: &str, messages: u64) -> u64 {
     pages
 }
 
-/// Reads something at these edges until one of them has found it in its region: rows follow within
-/// a moment.
+/// Reads `path` at these edges until one of them serves it from the local replica, which lags
+/// slightly.
 async fn until_near(mesh: &Mesh, edges: &[&str], path: &str, token: &str) -> Value {
     let reading = async {
         for edge in edges.iter().cycle() {
@@ -47,13 +48,15 @@ async fn until_near(mesh: &Mesh, edges: &[&str], path: &str, token: &str) -> Val
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        unreachable!("there are edges")
+        unreachable!("the list of edges is not empty")
     };
-    tokio::time::timeout(Duration::from_secs(30), reading).await.expect("it is never near")
+    tokio::time::timeout(Duration::from_secs(30), reading)
+        .await
+        .expect("timed out waiting for a read from the local replica")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn scrolling_back_crosses_no_ocean_and_goes_on_while_the_home_is_lost() {
+async fn history_is_read_from_the_local_replica_even_while_the_home_region_is_down() {
     const MESSAGES: u64 = 12;
     let mesh = Mesh::up_with(&["--wan"]);
     let regions = mesh.regions();
@@ -82,23 +85,29 @@ async fn scrolling_back_crosses_no_ocean_and_goes_on_while_the_home_is_lost() {
         until_near(&mesh, &[&far], &newest, &bob).await;
         let [near, at_home] = reads(&mesh).await;
         let pages = scroll(&far, &bob, id, MESSAGES).await;
-        assert_eq!(reads(&mesh).await, [near + pages, at_home], "no page has crossed");
-        // What nobody here gets live, its home answers: it alone knows who is a member.
+        assert_eq!(
+            reads(&mesh).await,
+            [near + pages, at_home],
+            "no page may be read from another region"
+        );
+        // Without a live subscription at this edge, the read goes to the home region, because only
+        // the home knows the current members.
         scroll(&far, &cid, id, MESSAGES).await;
         assert_eq!(reads(&mesh).await, [near + pages, at_home + pages]);
-        // Bob claims to know more than this session. The home alone can say that there is no more.
+        // Bob requests a newer version than this session has seen. Only the home region can confirm
+        // that it does not exist.
         let newer = http::get(&far, &format!("{newest}?at_least_ver=99"), &bob).await;
         assert_eq!(newer.code(), "conflict", "{newer:?}");
         assert_eq!(reads(&mesh).await, [near + pages, at_home + pages + 1]);
     }
-    // One of the two regions is not the home of bob's own stream.
+    // At least one of these two regions is not the home of Bob's user stream.
     let farther = mesh.edge(&regions[2]);
     let _also = Socket::session(&farther, &bob).await;
     let inbox = until_near(&mesh, &[&far, &farther], "/v1/inbox", &bob).await;
     let heads = inbox["conversations"].as_array().unwrap().iter().map(|it| &it["head_seq"]);
     assert!(heads.eq([&json!(MESSAGES); 2]), "{inbox}");
 
-    // Who is removed reads no more as soon as their edge has heard of it.
+    // A removed member loses read access as soon as their edge receives the removal.
     let members = format!("/v1/groups/{}/members", groups[0]);
     let removed = http::post(&home, &members, &ann, json!({"remove": ["bob"]})).await;
     assert_eq!(removed.status, 200, "{removed:?}");
@@ -106,7 +115,7 @@ async fn scrolling_back_crosses_no_ocean_and_goes_on_while_the_home_is_lost() {
     let gone = http::get(&far, &format!("/v1/conversations/{}/messages", groups[0]), &bob).await;
     assert_eq!((gone.status, gone.code()), (403, "not_a_member"));
 
-    // Nobody serves the other group while its home is lost.
+    // The other group has no owner while its home region is down.
     mesh.must(&["region", "kill", &regions[0]]);
     let [near, at_home] = reads(&mesh).await;
     let pages = scroll(&far, &bob, &groups[1], MESSAGES).await;

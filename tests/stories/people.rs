@@ -1,20 +1,20 @@
-//! What users say of themselves, whom they block, and what they want of their conversations.
+//! Tests of profiles, blocks and per-user conversation settings.
 
 use hearth_stories::eventually;
-use hearth_stories::http::{self, Answer};
+use hearth_stories::http::{self, HttpResponse};
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
 use serde_json::{Value, json};
 
 use crate::{group, text};
 
-async fn call(method: &str, edge: &str, path: &str, token: &str, body: Value) -> Answer {
+async fn call(method: &str, edge: &str, path: &str, token: &str, body: Value) -> HttpResponse {
     let body = if body.is_null() { String::new() } else { body.to_string() };
     http::request(method, edge, path, Some(token), body).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_profile_is_seen_everywhere_and_its_settings_by_its_user_alone() {
+async fn a_profile_is_visible_in_every_region_and_its_settings_only_to_its_user() {
     let mesh = Mesh::up();
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
@@ -45,7 +45,7 @@ async fn a_profile_is_seen_everywhere_and_its_settings_by_its_user_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_blocked_reaches_the_other_no_more_even_after_a_region_is_lost() {
+async fn a_block_is_enforced_even_after_a_region_is_lost() {
     let mesh = Mesh::up();
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
@@ -62,12 +62,16 @@ async fn who_is_blocked_reaches_the_other_no_more_even_after_a_region_is_lost() 
         let blocked = call("PUT", &near, &path, &ann, Value::Null).await;
         assert_eq!(blocked.status, 204, "{}", blocked.body);
     }
-    // At once, at whatever edge.
+    // The block takes effect immediately, at every edge.
     let refused = http::post(&far, "/v1/messages", &bob, send("2")).await;
     assert_eq!((refused.status, refused.code()), (403, "blocked"));
     assert_eq!(http::post(&far, "/v1/messages", &bob, send("1")).await.status, 200, "a retry");
     let refused = http::post(&far, "/v1/conversations", &cem, open("ann")).await;
-    assert_eq!((refused.status, refused.code()), (403, "blocked"), "one that was never opened");
+    assert_eq!(
+        (refused.status, refused.code()),
+        (403, "blocked"),
+        "a conversation that was never opened"
+    );
     let list = http::get(&far, "/v1/blocks", &ann).await;
     assert_eq!(list.body, json!({"user_ids": ["bob", "cem"]}));
 
@@ -82,7 +86,7 @@ async fn who_is_blocked_reaches_the_other_no_more_even_after_a_region_is_lost() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pinned_conversations_come_first_and_other_devices_learn_of_it() {
+async fn pinned_conversations_come_first_and_other_devices_are_notified() {
     let mesh = Mesh::up();
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[1]));
@@ -117,7 +121,7 @@ async fn pinned_conversations_come_first_and_other_devices_learn_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn people_are_found_by_the_beginning_of_their_name_where_the_tenant_allows_it() {
+async fn users_are_found_by_name_prefix_if_the_tenant_allows_it() {
     let mesh = Mesh::up();
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));

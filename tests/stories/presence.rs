@@ -1,4 +1,4 @@
-//! Who is there, over regions.
+//! Tests of presence across regions.
 
 use std::time::Instant;
 
@@ -6,7 +6,7 @@ use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
 use serde_json::json;
 
-async fn hears(watcher: &mut Socket, user: &str, state: &str) {
+async fn expect_presence(watcher: &mut Socket, user: &str, state: &str) {
     let is = |frame: &serde_json::Value| {
         frame["type"] == "presence"
             && frame["payload"]["user_id"] == user
@@ -16,33 +16,33 @@ async fn hears(watcher: &mut Socket, user: &str, state: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_vanishes_without_a_word_is_offline_in_every_region_and_so_is_who_was_at_a_dead_edge() {
+async fn users_go_offline_in_every_region_when_their_connection_drops_or_their_edge_dies() {
     let mesh = Mesh::up();
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
     let mut watcher = Socket::session(&far, &mesh.token("eve")).await;
     let watch = json!({"type": "presence.watch", "payload": {"user_ids": ["ann", "bob"]}});
     watcher.send(watch).await.unwrap();
-    hears(&mut watcher, "ann", "offline").await;
-    hears(&mut watcher, "bob", "offline").await;
+    expect_presence(&mut watcher, "ann", "offline").await;
+    expect_presence(&mut watcher, "bob", "offline").await;
     let ann = Socket::session(&near, &mesh.token("ann")).await;
     let mut bob = Socket::session(&near, &mesh.token("bob")).await;
-    hears(&mut watcher, "ann", "online").await;
+    expect_presence(&mut watcher, "ann", "online").await;
     let away = json!({"type": "presence.set", "payload": {"state": "away"}});
     bob.send(away).await.unwrap();
-    hears(&mut watcher, "bob", "away").await;
+    expect_presence(&mut watcher, "bob", "away").await;
 
-    // The process is gone, and with it its socket, without a close.
+    // Drop the socket without a close frame, as if the client had crashed.
     let gone = Instant::now();
     drop(ann);
-    hears(&mut watcher, "ann", "offline").await;
+    expect_presence(&mut watcher, "ann", "offline").await;
     println!("a device that vanished is offline in another region after {:.2?}", gone.elapsed());
 
     let killed = Instant::now();
     mesh.must(&["node", "kill", "r1/edge/1"]);
-    hears(&mut watcher, "bob", "offline").await;
+    expect_presence(&mut watcher, "bob", "offline").await;
     println!("users of a dead edge are offline in another region after {:.2?}", killed.elapsed());
 
     let _bob = Socket::session(&mesh.edge(&regions[1]), &mesh.token("bob")).await;
-    hears(&mut watcher, "bob", "online").await;
+    expect_presence(&mut watcher, "bob", "online").await;
 }

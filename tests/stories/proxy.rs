@@ -1,4 +1,4 @@
-//! Events through a reverse proxy, as many a network has one.
+//! Tests of event delivery through a reverse proxy.
 
 use std::io::Write as _;
 use std::process::{Child, Command, Stdio};
@@ -12,14 +12,14 @@ use tempfile::TempDir;
 
 use crate::group;
 
-/// nginx in front of an edge, on three ports: one that gathers what it passes on unless it is told
-/// not to, one that never does, and one that does whatever it is told.
+/// nginx in front of an edge, on three ports. One buffers responses unless `X-Accel-Buffering`
+/// disables it, one never buffers, and one always buffers.
 struct Nginx {
     process: Child,
     _dir: TempDir,
-    heeds: String,
-    never_gathers: String,
-    always_gathers: String,
+    honors_header: String,
+    never_buffers: String,
+    always_buffers: String,
 }
 
 impl Drop for Nginx {
@@ -30,7 +30,7 @@ impl Drop for Nginx {
 }
 
 impl Nginx {
-    /// None when this machine has none.
+    /// Starts nginx. Returns `None` if it is not installed.
     async fn start(edge: &str) -> Option<Self> {
         let found = ["/usr/sbin/nginx", "/usr/bin/nginx", "/usr/local/sbin/nginx"];
         let Some(nginx) = found.into_iter().find(|path| std::path::Path::new(path).exists()) else {
@@ -64,19 +64,19 @@ impl Nginx {
         std::fs::File::create(&file).unwrap().write_all(config.as_bytes()).unwrap();
         let process =
             Command::new(nginx).arg("-c").arg(&file).stdin(Stdio::null()).spawn().unwrap();
-        let [heeds, never_gathers, always_gathers] =
+        let [honors_header, never_buffers, always_buffers] =
             [0, 1, 2].map(|n| format!("http://127.0.0.1:{}", ports[n]));
         eventually("nginx", || async {
-            http::request("GET", &heeds, "/v1/limits", None, "").await.ok().map(|_| ())
+            http::request("GET", &honors_header, "/v1/limits", None, "").await.ok().map(|_| ())
         })
         .await;
-        Some(Self { process, _dir: dir, heeds, never_gathers, always_gathers })
+        Some(Self { process, _dir: dir, honors_header, never_buffers, always_buffers })
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: nginx"]
-async fn events_come_at_once_through_a_proxy_and_go_on_after_a_break() {
+async fn events_pass_through_a_proxy_without_delay_and_resume_after_a_disconnect() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let edge = mesh.edge(&mesh.regions()[0]);
     let Some(nginx) = Nginx::start(&edge).await else { return };
@@ -88,10 +88,10 @@ async fn events_come_at_once_through_a_proxy_and_go_on_after_a_break() {
     };
     let mut said = 0;
     let mut last: Option<String> = None;
-    for proxy in [&nginx.heeds, &nginx.never_gathers, &nginx.heeds] {
+    for proxy in [&nginx.honors_header, &nginx.never_buffers, &nginx.honors_header] {
         let mut events = Events::open(proxy, &bob, last.as_deref()).await;
         assert_eq!(events.next().await.expect("an event")["type"], "hello");
-        // Each comes before the next is sent: nothing is gathered.
+        // Each event arrives before the next message is sent, which shows that nothing is buffered.
         for _ in 0..5 {
             said += 1;
             say(said).await;
@@ -109,13 +109,13 @@ async fn events_come_at_once_through_a_proxy_and_go_on_after_a_break() {
         last = Some(events.last.clone());
     }
 
-    // One that gathers whatever it is told passes on whole answers.
+    // A proxy that always buffers forwards only complete responses, so use long polling.
     let mut cursor = last.unwrap();
     for _ in 0..3 {
         said += 1;
         say(said).await;
         let path = format!("/v1/poll?cursor={cursor}");
-        let answer = http::get(&nginx.always_gathers, &path, &bob).await;
+        let answer = http::get(&nginx.always_buffers, &path, &bob).await;
         let events = answer.body["events"].as_array().unwrap_or_else(|| panic!("{}", answer.body));
         assert_eq!((events.len(), &events[0]["payload"]["seq"]), (1, &json!(said)));
         cursor = crate::text(&answer.body["cursor"]);

@@ -1,4 +1,4 @@
-//! What people have read, from region to region.
+//! Tests of read receipts across regions.
 
 use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
@@ -14,7 +14,7 @@ async fn say(socket: &mut Socket, conversation: &str, kind: &str, seq: u64) {
     socket.send(frame).await.unwrap();
 }
 
-/// The user's line of this conversation, once it shows what is wanted.
+/// Waits until the user's inbox entry for `conversation` satisfies `wanted`, and returns it.
 async fn line(
     edge: &str,
     token: &str,
@@ -35,7 +35,7 @@ async fn line(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reader_in_one_region_moves_ticks_and_badges_in_others() {
+async fn reading_in_one_region_updates_receipts_and_unread_counts_in_others() {
     let mesh = Mesh::up();
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));

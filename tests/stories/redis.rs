@@ -1,4 +1,4 @@
-//! What the edges of a region share is in a real Redis, which dies.
+//! Tests that kill the real Redis in which the edges of a region keep their shared state.
 
 use hearth_stories::mesh::Mesh;
 use hearth_stories::replay::Replay;
@@ -8,7 +8,7 @@ use test_cluster::Redis;
 
 use crate::crash::check_replay;
 
-/// Sessions that a server knows.
+/// Returns the number of session keys in Redis, or `None` if there are none.
 fn sessions(redis: &Redis) -> Option<usize> {
     let known = redis.cli(&["--scan", "--pattern", "hearth:*:sessions"]).lines().count();
     (known > 0).then_some(known)
@@ -16,7 +16,7 @@ fn sessions(redis: &Redis) -> Option<usize> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: redis"]
-async fn a_redis_that_is_killed_wiped_and_started_again_costs_no_message_and_no_session() {
+async fn killing_and_wiping_redis_loses_no_messages_and_no_sessions() {
     let Some(mut redis) = Redis::start() else { return };
     let logs = ChatLogs::load();
     let mesh = Mesh::up_with(&["--redis", &format!("global={}", redis.address())]);
@@ -25,16 +25,16 @@ async fn a_redis_that_is_killed_wiped_and_started_again_costs_no_message_and_no_
     let mut replay = Replay::start(&mesh, &logs[..8]);
     for percent in [10, 40] {
         replay.until_acked(percent).await;
-        eventually("the server knows sessions", || async { sessions(&redis) }).await;
+        eventually("sessions to be registered in Redis", || async { sessions(&redis) }).await;
         redis.kill();
         replay.until_acked(percent + 15).await;
-        // It keeps nothing; the edges tell it everything again, perhaps before anybody can look.
+        // Redis restarts empty. The edges register everything again, possibly before the test could
+        // observe the empty state.
         redis.start_again();
     }
     check_replay(&mesh, &logs[..8], &replay.end()).await;
-    // Told again, although nothing has happened to it.
-    eventually("the server knows a session that was there before", || async { sessions(&redis) })
-        .await;
+    // The idle session is registered again too.
+    eventually("an existing session to be registered again", || async { sessions(&redis) }).await;
     let devices = http::get(&edge, "/v1/devices", &ann).await;
     assert_eq!(devices.status, 200, "{}", devices.body);
     stays.send(serde_json::json!({"type": "ping"})).await.unwrap();

@@ -1,5 +1,5 @@
-//! Regions with several edges: a message crosses the ocean once for each region, and a relay that
-//! dies takes nothing with it.
+//! Tests of feed relays in regions with several edges. A message is sent to each remote region only
+//! once, and the failure of a relay loses nothing.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,18 +16,18 @@ use crate::group;
 
 const EDGES: usize = 3;
 
-/// Members of one group whose home is the first region, one at each edge of the mesh.
-struct Meeting {
+/// A group whose home is the first region, with one member at each edge of the mesh.
+struct RelayFixture {
     mesh: Mesh,
     world: World,
     conversation: String,
     speaker: Socket,
-    /// By the user's name.
+    /// The sessions of the receiving members, by user name.
     listeners: BTreeMap<String, Socket>,
     said: u64,
 }
 
-impl Meeting {
+impl RelayFixture {
     async fn start() -> Self {
         let regions = format!("[[region]]\nedges = {EDGES}\n");
         let text = load_world("three-regions").replace("[[region]]\n", &regions);
@@ -51,7 +51,7 @@ impl Meeting {
         Self { mesh, world, conversation, speaker, listeners, said: 0 }
     }
 
-    /// Sends the next messages, each after the ack of the one before.
+    /// Sends `messages` messages, waiting for the ack of each.
     async fn say(&mut self, messages: u64) {
         for _ in 0..messages {
             self.said += 1;
@@ -62,8 +62,9 @@ impl Meeting {
         }
     }
 
-    /// Every listener has got these messages once and in order.
-    async fn heard(&mut self, from: u64) {
+    /// Asserts that every listener receives the messages from seq `from` onwards, once and in
+    /// order.
+    async fn assert_received(&mut self, from: u64) {
         for (name, listener) in &mut self.listeners {
             for seq in from..=self.said {
                 let new = listener.next_of("message.new").await;
@@ -72,26 +73,26 @@ impl Meeting {
         }
     }
 
-    /// Changes of conversations that were sent to another region until now.
+    /// Returns the number of conversation changes sent to another region so far.
     async fn crossings(&self) -> u64 {
         let admin = self.mesh.admin(&self.mesh.regions()[0]);
         http::counter(&admin, "hearth_feed_crossings_total{kind=\"conversations\"}").await
     }
 
-    /// Waits until a message crosses the ocean once for each of two regions. Every listener has got
-    /// everything then.
+    /// Sends messages until one is transferred exactly once to each of the two remote regions.
+    /// Every listener has then received all messages.
     async fn settle(&mut self) {
         let begun = Instant::now();
         while begun.elapsed() < HANG_TIMEOUT {
             let before = self.crossings().await;
             self.say(1).await;
-            self.heard(self.said).await;
+            self.assert_received(self.said).await;
             if self.crossings().await - before == 2 {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        panic!("a message never crosses the ocean only once for each region");
+        panic!("messages are still sent to a remote region more than once");
     }
 }
 
@@ -100,18 +101,22 @@ fn url(edge: &Value) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_crosses_the_ocean_once_for_each_region_however_many_edges_listen() {
-    let mut meeting = Meeting::start().await;
+async fn a_message_is_sent_once_per_remote_region_regardless_of_the_number_of_edges() {
+    let mut meeting = RelayFixture::start().await;
     meeting.settle().await;
     let (before, first) = (meeting.crossings().await, meeting.said + 1);
     meeting.say(50).await;
-    meeting.heard(first).await;
-    assert_eq!(meeting.crossings().await - before, 2 * 50, "two regions away from home");
+    meeting.assert_received(first).await;
+    assert_eq!(
+        meeting.crossings().await - before,
+        2 * 50,
+        "one transfer for each of the two remote regions"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_relay_that_dies_in_the_middle_of_a_talk_loses_nothing_and_doubles_nothing() {
-    let mut meeting = Meeting::start().await;
+async fn killing_a_relay_under_load_neither_loses_nor_duplicates_messages() {
+    let mut meeting = RelayFixture::start().await;
     meeting.settle().await;
     let first = meeting.said + 1;
     let away = meeting.world.regions[1].id;
@@ -126,17 +131,17 @@ async fn a_relay_that_dies_in_the_middle_of_a_talk_loses_nothing_and_doubles_not
     }
     assert!(killing.wait().unwrap().success());
     meeting.say(20).await;
-    meeting.heard(first).await;
-    // Its neighbour relays now.
+    meeting.assert_received(first).await;
+    // The region's other core is now the relay.
     meeting.settle().await;
     meeting.mesh.must(&["node", "restore", &relay.to_string()]);
     let first = meeting.said + 1;
-    eventually("the relay is back", || async {
+    eventually("the relay to come back", || async {
         let status = meeting.mesh.must(&["region", "status", "--json"]);
         status.contains(&relay.to_string()).then_some(())
     })
     .await;
     meeting.say(20).await;
-    meeting.heard(first).await;
+    meeting.assert_received(first).await;
     meeting.settle().await;
 }

@@ -1,4 +1,4 @@
-//! A zone's content rests in its regions and nowhere else.
+//! Tests that a zone's data is stored only in the zone's regions.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::group;
 
-/// Files under `dir` that hold these bytes.
+/// Returns the files under `dir` that contain `needle`.
 fn holding(dir: &Path, needle: &[u8]) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).unwrap().flatten() {
@@ -29,7 +29,7 @@ fn holding(dir: &Path, needle: &[u8]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pinned_tenant_is_served_inside_its_zone_and_rests_there_alone() {
+async fn a_pinned_tenant_is_served_and_stored_only_inside_its_zone() {
     let mut mesh = Mesh::up();
     let pinned = mesh.ready["tenants"][1].clone();
     let (tenant, zone) = (pinned["name"].as_str().unwrap().to_owned(), pinned["zone"].clone());
@@ -58,7 +58,7 @@ async fn a_pinned_tenant_is_served_inside_its_zone_and_rests_there_alone() {
     let refused = http::post(&edge, "/v1/groups", &ann, elsewhere).await;
     assert_eq!((refused.status, refused.code()), (403, "residency_denied"));
 
-    // A control: what the unpinned tenant says rests in all of its three regions.
+    // As a control, the unpinned tenant's message must be stored in all three regions.
     let control = "open-to-the-world-51d2";
     let demo = mesh.token("ann");
     let open = group(&edge, &demo, "open", &[]).await;

@@ -1,11 +1,11 @@
-//! A phone that changes its network all the time.
+//! Tests session resumption with a client that keeps switching networks.
 
 use std::sync::{Arc, Mutex};
 
 use checker::{Checker, Observed};
 use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
-use hearth_stories::socket::{Got, Socket};
+use hearth_stories::socket::{Received, Socket};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -14,10 +14,10 @@ use wire::{ClientMsgId, ConversationId, Epoch, UserId};
 
 use crate::{group, text};
 
-/// How often the phone moves.
+/// Number of times the client switches to another edge.
 const MOVES: usize = 100;
 
-/// A user who sends, edits and reacts without a pause, each message once the last is acknowledged.
+/// A user who continuously sends, edits and reacts, waiting for the ack of each change.
 struct Writer {
     edge: String,
     token: String,
@@ -29,7 +29,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// How many changes it has made.
+    /// Writes until stopped, and returns the number of changes made.
     async fn write(self) -> u64 {
         let Self { edge, token, user, conversation, checker, .. } = &self;
         let mut changes = 0;
@@ -40,7 +40,7 @@ impl Writer {
             let name = format!("{user}-{n}");
             let id = ClientMsgId::new(&name).unwrap();
             checker.lock().unwrap().sent(self.lane, *conversation, user, &id, &name);
-            // The body is the sender's name for the message: live events carry no other.
+            // Use the `client_msg_id` as the body, because live events do not include it.
             let message =
                 json!({"conversation_id": conversation, "client_msg_id": name, "body": name});
             let sent = http::post(edge, "/v1/messages", token, message).await;
@@ -69,27 +69,28 @@ impl Writer {
     async fn amend(&self, method: &str, path: &str, body: Value) {
         let answer =
             http::request(method, &self.edge, path, Some(&self.token), body.to_string()).await;
-        let answer = answer.expect("an answer");
+        let answer = answer.expect("the server responds");
         assert!(answer.status < 300, "{}", answer.body);
     }
 }
 
-/// A phone, across all its sessions.
+/// The state of the mobile client across its sessions.
 struct Phone {
     token: String,
     conversation: String,
-    /// Of its last session.
+    /// The resume ticket of the previous session.
     ticket: Option<String>,
-    /// The last change that it has.
+    /// Version of the last change received.
     ver: u64,
     messages: Vec<Value>,
 }
 
 impl Phone {
-    /// Goes on at this edge until it has the change `until`, and leaves without a word.
+    /// Resumes at `edge`, reads until version `until`, and then drops the connection without
+    /// closing it.
     async fn visit(&mut self, edge: &str, until: u64) {
-        let mut socket = Socket::open(edge, &self.token).await.expect("an upgrade");
-        let Got::Frame(hello) = socket.next().await else { panic!("no hello") };
+        let mut socket = Socket::open(edge, &self.token).await.expect("the upgrade succeeds");
+        let Received::Frame(hello) = socket.next().await else { panic!("no hello") };
         let after_ver = json!({self.conversation.as_str(): self.ver});
         let ticket = self.ticket.replace(text(&hello["payload"]["resume"]));
         let first = match ticket {
@@ -101,16 +102,16 @@ impl Phone {
         socket.send(first).await.unwrap();
         let mut is_caught_up = false;
         while self.ver < until || !is_caught_up {
-            let Got::Frame(frame) = socket.next().await else { panic!("the session ended") };
+            let Received::Frame(frame) = socket.next().await else { panic!("the session ended") };
             assert_ne!(frame["type"], "error", "{frame}");
             is_caught_up |= frame["type"] == "sync.done";
             let Some(ver) = frame["payload"]["ver"].as_u64() else { continue };
             if ver > self.ver + 1 && !is_caught_up {
-                // On a machine that is too busy the edge may have stopped waiting for the first
-                // frame. What was live then comes again.
+                // On an overloaded machine, the edge may stop waiting for the first frame and start
+                // sending live events early. Those events are sent again.
                 continue;
             }
-            assert_eq!(ver, self.ver + 1, "a change is lost, doubled or out of order: {frame}");
+            assert_eq!(ver, self.ver + 1, "a change was lost, duplicated or reordered: {frame}");
             self.ver = ver;
             if frame["type"] == "message.new" {
                 self.messages.push(frame);
@@ -120,7 +121,7 @@ impl Phone {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_phone_that_moves_from_region_to_region_a_hundred_times_misses_and_doubles_nothing() {
+async fn a_client_that_resumes_in_another_region_a_hundred_times_gets_every_change_once() {
     let mesh = Mesh::for_load("three-regions");
     let edges: Vec<String> = mesh.regions().iter().map(|region| mesh.edge(region)).collect();
     let ann = mesh.token("ann");
@@ -143,7 +144,7 @@ async fn a_phone_that_moves_from_region_to_region_a_hundred_times_misses_and_dou
         writers.spawn(writer.write());
     }
     let token = mesh.token("phone");
-    // It knows of the conversation, which is change 1.
+    // The client already has change 1, the creation of the conversation.
     let mut phone = Phone { token, conversation, ticket: None, ver: 1, messages: Vec::new() };
     for n in 0..MOVES {
         let until = phone.ver + 1 + n as u64 % 7;

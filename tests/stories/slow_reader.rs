@@ -1,4 +1,4 @@
-//! One of a thousand readers stops reading.
+//! Tests the case where one of a thousand readers stops reading.
 
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
@@ -8,16 +8,16 @@ use serde_json::json;
 use crate::group;
 
 const READERS: usize = 1_000;
-/// Messages to all. Before each, the one who does not read is sent 1 MB in another conversation:
-/// the kernel's buffers hide the first few.
+/// Number of messages sent to all readers. Before each one, the stalled reader is sent 1 MB in
+/// another conversation. Kernel buffers absorb the first few megabytes.
 const ROUNDS: u64 = 16;
 const LARGE_PER_ROUND: u64 = 64;
 const OUTBOXES: &str = "hearth_edge_outbox_memory_bytes{edge=\"r1/edge/1\"}";
-/// A few full outboxes.
+/// The size of a few full outboxes.
 const OUTBOX_BYTES_MAX: u64 = 2 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reader_who_stops_among_a_thousand_harms_nobody_and_costs_one_outbox() {
+async fn one_stalled_reader_among_a_thousand_blocks_no_others_and_costs_one_outbox() {
     let mesh = Mesh::for_load("one-region");
     let (edge, admin) = (mesh.edge(&mesh.regions()[0]), mesh.admin(&mesh.regions()[0]));
     let [ann, bob, sloth] = ["ann", "bob", "sloth"].map(|user| mesh.token(user));
@@ -46,7 +46,7 @@ async fn a_reader_who_stops_among_a_thousand_harms_nobody_and_costs_one_outbox()
     }
     let is_behind =
         || async { (http::counter(&admin, "hearth_edge_behind_total").await > 0).then_some(()) };
-    eventually("the reader who stopped is behind", is_behind).await;
+    eventually("the stalled reader to fall behind", is_behind).await;
     println!("{ROUNDS} MB were not read; all outboxes of the edge held {} KiB at most", most >> 10);
     assert!(most <= OUTBOX_BYTES_MAX, "{most} bytes");
 }

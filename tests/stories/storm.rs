@@ -1,4 +1,5 @@
-//! An edge dies with two thousand sessions, and all of them come to the others at once.
+//! Tests a reconnect storm: an edge with two thousand sessions dies, and all clients reconnect to
+//! the other edges at once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,24 +16,24 @@ use crate::{group, text};
 const SESSIONS: usize = 2_000;
 const GROUPS: usize = 10;
 const USERS_PER_GROUP: usize = 20;
-/// Messages in each group before the edge dies, and in all.
+/// Number of messages in each group before the edge dies. `ALL` is the final number.
 const BEFORE: u64 = 5;
 const ALL: u64 = 30;
-/// A machine that does much else takes longer.
+/// Allows for a heavily loaded machine.
 const STORM_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A message was missing, or came twice.
+/// Sentinel seq that records a missing or duplicated message.
 const WRONG: u64 = u64::MAX / 2;
 
-/// What a client has seen.
+/// The progress of one client.
 #[derive(Default)]
-struct Seen {
+struct ClientProgress {
     seq: AtomicU64,
-    /// Sessions at an edge that lives.
+    /// Number of sessions that the client has opened at a surviving edge.
     elsewhere: AtomicU64,
 }
 
-async fn listen(mut events: Events, dead: String, seen: Arc<Seen>) {
+async fn listen(mut events: Events, dead: String, seen: Arc<ClientProgress>) {
     while let Some(event) = events.next().await {
         match event {
             Event::Message { message, .. } => {
@@ -59,7 +60,8 @@ async fn say(edge: &str, token: &str, groups: &[String], seqs: std::ops::RangeIn
     }
 }
 
-/// Pages of history that edges have read from homes, and sessions that were told to come later.
+/// Returns the number of history pages that edges have read from home regions, and the number of
+/// session starts that were deferred.
 async fn counted(admin: &str) -> [u64; 2] {
     [
         http::counter(admin, "hearth_edge_pages_total{from=\"home\"}").await,
@@ -74,7 +76,7 @@ async fn token(edge: &str, user: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_thousand_sessions_of_a_dead_edge_miss_nothing_and_read_each_conversation_about_once() {
+async fn two_thousand_reconnecting_sessions_miss_nothing_and_read_each_conversation_about_once() {
     let world = tempfile::NamedTempFile::new().unwrap();
     let text_of_world = load_world("one-region").replace("edges = 1", "edges = 3");
     std::fs::write(world.path(), text_of_world).unwrap();
@@ -84,7 +86,7 @@ async fn two_thousand_sessions_of_a_dead_edge_miss_nothing_and_read_each_convers
     let admin = text(&region["admin"]);
     let owner = token(&edges[1], "owner").await;
     let (mut groups, mut clients, mut seen) = (Vec::new(), Vec::new(), Vec::new());
-    // Nobody finds an edge.
+    // While set, the clients get an empty list of edges.
     let away = Arc::new(AtomicBool::new(false));
     let mib = |bytes: u64| bytes / (1 << 20);
     let idle = mesh.memory_bytes();
@@ -97,7 +99,7 @@ async fn two_thousand_sessions_of_a_dead_edge_miss_nothing_and_read_each_convers
         for name in names {
             let token = token(&edges[1], &name).await;
             for device in 0..SESSIONS / GROUPS / USERS_PER_GROUP {
-                // All are at the first edge, and then at one of the others.
+                // All clients connect to the first edge, and later to one of the others.
                 let (mut order, away) = (edges.clone(), away.clone());
                 order[1..].rotate_left(device % 2);
                 let endpoints = Arc::new(move || {
@@ -109,7 +111,7 @@ async fn two_thousand_sessions_of_a_dead_edge_miss_nothing_and_read_each_convers
                 options.dial_timeout = STORM_TIMEOUT;
                 options.cursors.insert(id, 0);
                 let (client, events) = Client::connect(options);
-                let has_seen = Arc::<Seen>::default();
+                let has_seen = Arc::<ClientProgress>::default();
                 tokio::spawn(listen(events, "r1/edge/1".to_owned(), has_seen.clone()));
                 client.ready().await.unwrap();
                 clients.push(client);
@@ -120,13 +122,13 @@ async fn two_thousand_sessions_of_a_dead_edge_miss_nothing_and_read_each_convers
     let have_all = async |what: &str, seq| {
         eventually_within(STORM_TIMEOUT, what, || async {
             let last: Vec<u64> = seen.iter().map(|seen| seen.seq.load(Ordering::Relaxed)).collect();
-            assert!(last.iter().all(|last| *last < WRONG), "a message is missing or came twice");
+            assert!(last.iter().all(|last| *last < WRONG), "a message was missing or duplicated");
             last.iter().all(|last| *last == seq).then_some(())
         })
         .await;
     };
     say(&edges[1], &owner, &groups, 1..=BEFORE).await;
-    have_all("everything that was said before", BEFORE).await;
+    have_all("all messages sent before the edge died", BEFORE).await;
     assert!(seen.iter().all(|seen| seen.elsewhere.load(Ordering::Relaxed) == 0));
     let (before, full) = (counted(&admin).await, mesh.memory_bytes());
 
@@ -135,13 +137,14 @@ async fn two_thousand_sessions_of_a_dead_edge_miss_nothing_and_read_each_convers
     say(&edges[1], &owner, &groups, BEFORE + 1..=ALL).await;
     let returned = Instant::now();
     away.store(false, Ordering::Relaxed);
-    have_all("everything that was said meanwhile", ALL).await;
+    have_all("all messages sent during the outage", ALL).await;
     assert!(seen.iter().all(|seen| seen.elsewhere.load(Ordering::Relaxed) >= 1));
     let after = counted(&admin).await;
     let (pages, put_off) = (after[0] - before[0], after[1] - before[1]);
     println!(
-        "{SESSIONS} sessions were back after {:.1?}: {pages} pages read for {GROUPS} conversations, {put_off} put off; \
-         memory of the mesh {} MiB without sessions, {} MiB with them, {} MiB after the storm",
+        "{SESSIONS} sessions were back after {:.1?}: {pages} pages read for {GROUPS} \
+         conversations, {put_off} deferred; memory of the mesh {} MiB without sessions, {} \
+         MiB with them, {} MiB after the storm",
         returned.elapsed(),
         mib(idle),
         mib(full),

@@ -1,4 +1,4 @@
-//! `hearth up --tls`, and clients of other makers.
+//! Tests `hearth up --tls`, including with third-party clients.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -9,7 +9,8 @@ use client::{Client, Event, Http, Options, Trust};
 use hearth_stories::mesh::Mesh;
 use hearth_stories::{HANG_TIMEOUT, eventually};
 
-/// Runs a program to its end. None, with the reason on stderr, when this machine has no such.
+/// Runs a program to completion. Returns `None` and prints the reason to stderr if it is not
+/// installed.
 fn run(program: &str, args: &[&str], input: &str) -> Option<Output> {
     let child = Command::new(program)
         .args(args)
@@ -18,7 +19,7 @@ fn run(program: &str, args: &[&str], input: &str) -> Option<Output> {
         .stderr(Stdio::piped())
         .spawn();
     let Ok(mut child) = child else {
-        test_cluster::skip(&format!("there is no {program}"));
+        test_cluster::skip(&format!("{program} is not installed"));
         return None;
     };
     child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
@@ -29,15 +30,16 @@ fn stdout(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-struct Secured {
+struct TlsMesh {
     mesh: Mesh,
     ca: PathBuf,
 }
 
-impl Secured {
+impl TlsMesh {
     fn up() -> Self {
         let mesh = Mesh::up_with(&["--tls"]);
-        let ca = PathBuf::from(mesh.ready["ca"].as_str().expect("the path of the authority"));
+        let ca =
+            PathBuf::from(mesh.ready["ca"].as_str().expect("the ready line contains the CA path"));
         Self { mesh, ca }
     }
 
@@ -55,8 +57,8 @@ impl Secured {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_terminal_and_the_sdk_talk_over_tls_and_a_stranger_s_authority_is_not_believed() {
-    let secured = Secured::up();
+async fn the_terminal_and_the_sdk_work_over_tls_and_reject_an_untrusted_ca() {
+    let secured = TlsMesh::up();
     let trust = || Trust::authorities(&std::fs::read_to_string(&secured.ca).unwrap()).unwrap();
     let bob = secured.options("bob", 1, trust());
     let talk = Http::new(&bob).open_direct("ann").await.unwrap().conversation_id;
@@ -76,14 +78,16 @@ async fn the_terminal_and_the_sdk_talk_over_tls_and_a_stranger_s_authority_is_no
             }
         }
     };
-    let heard = tokio::time::timeout(HANG_TIMEOUT, heard).await.expect("ann is heard");
+    let heard = tokio::time::timeout(HANG_TIMEOUT, heard)
+        .await
+        .expect("timed out waiting for ann's message");
     assert_eq!(&*heard.content.body, "hello bob");
     let chat = chat.await.unwrap();
     assert!(chat.status.success(), "{}", String::from_utf8_lossy(&chat.stderr));
 
     let stranger = Options {
         http_timeout: std::time::Duration::from_secs(1),
-        // The authorities of this machine: that of the mesh is not among them.
+        // The system's root certificates do not include the mesh's CA.
         ..secured.options("bob", 1, Trust::system())
     };
     let refused = Http::new(&stranger).inbox().await.unwrap_err().to_string();
@@ -92,8 +96,8 @@ async fn the_terminal_and_the_sdk_talk_over_tls_and_a_stranger_s_authority_is_no
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: curl-openssl"]
-async fn curl_and_openssl_take_the_edges_for_what_they_say_and_a_ticket_is_good_at_the_next_one() {
-    let secured = Secured::up();
+async fn curl_and_openssl_verify_the_edges_and_a_session_ticket_works_at_another_edge() {
+    let secured = TlsMesh::up();
     let (ca, token) = (secured.ca.to_str().unwrap(), secured.mesh.token("ann"));
     let inbox = format!("{}/v1/inbox", secured.edge(0));
     let bearer = format!("authorization: Bearer {token}");

@@ -1,13 +1,13 @@
-//! Tokens: who gets in, and as whom.
+//! Tests of token authentication.
 
 use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
-use hearth_stories::socket::{Got, Socket};
+use hearth_stories::socket::{Received, Socket};
 use serde_json::json;
 
 use crate::group;
 
-/// A token with its header or its claims replaced and its signature kept.
+/// Returns `token` with its header or claims replaced, and its original signature.
 fn forge(token: &str, header: Option<&str>, claims: Option<&str>) -> String {
     let parts: Vec<_> = token.split('.').collect();
     let encode = |text: &str| data_encoding::BASE64URL_NOPAD.encode(text.as_bytes());
@@ -17,7 +17,7 @@ fn forge(token: &str, header: Option<&str>, claims: Option<&str>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_good_token_gets_in_and_it_is_checked_before_the_upgrade() {
+async fn only_a_valid_token_is_accepted_and_it_is_checked_before_the_upgrade() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let edge = mesh.edge(&mesh.regions()[0]);
     let good = mesh.token("ann");
@@ -44,8 +44,10 @@ async fn only_a_good_token_gets_in_and_it_is_checked_before_the_upgrade() {
         ("another key", other),
     ];
     for (what, token) in bad {
-        let refused =
-            Socket::open(&edge, &token).await.err().unwrap_or_else(|| panic!("{what} got in"));
+        let refused = Socket::open(&edge, &token)
+            .await
+            .err()
+            .unwrap_or_else(|| panic!("{what} was accepted"));
         assert_eq!(
             (refused.status, &refused.body["code"]),
             (401, &json!("unauthenticated")),
@@ -68,17 +70,18 @@ async fn only_a_good_token_gets_in_and_it_is_checked_before_the_upgrade() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_expired_token_says_so_and_ends_a_running_session() {
+async fn an_expired_token_is_reported_as_expired_and_closes_an_open_session() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let edge = mesh.edge(&mesh.regions()[0]);
     let short = mesh.must(&["token", "--user", "ann", "--ttl", "3"]).trim().to_owned();
     let mut socket = Socket::session(&edge, &short).await;
     assert_eq!(socket.until_closed().await, Some(4001));
-    let refused = hearth_stories::eventually("its expiry, with its leeway", || async {
-        let refused = http::get(&edge, "/v1/inbox", &short).await;
-        (refused.status != 200).then_some(refused)
-    })
-    .await;
+    let refused =
+        hearth_stories::eventually("the token to expire, including the leeway", || async {
+            let refused = http::get(&edge, "/v1/inbox", &short).await;
+            (refused.status != 200).then_some(refused)
+        })
+        .await;
     assert_eq!((refused.status, refused.code()), (401, "token_expired"));
 }
 
@@ -94,7 +97,7 @@ async fn a_browser_offers_its_token_as_a_subprotocol() {
     let offer = format!("hearth.v1, hearth.token.{stream_token}");
     let mut socket = Socket::open_with(&edge, &[("sec-websocket-protocol", &offer)]).await.unwrap();
     assert_eq!(socket.protocol.as_deref(), Some("hearth.v1"));
-    let Got::Frame(hello) = socket.next().await else { panic!("no hello") };
+    let Received::Frame(hello) = socket.next().await else { panic!("no hello") };
     assert_eq!(
         (&hello["type"], &hello["payload"]["device_id"]),
         (&json!("hello"), &json!("phone-1"))
@@ -104,7 +107,7 @@ async fn a_browser_offers_its_token_as_a_subprotocol() {
         (&json!("ann"), &json!("demo"))
     );
     assert_eq!(hello["payload"]["limits"], json!({"frame_bytes": 65536, "body_bytes": 16384}));
-    // A stream token opens streams, nothing else.
+    // A stream token is only valid for opening streams.
     let refused = http::get(&edge, "/v1/inbox", &stream_token).await;
     assert!(refused.status == 401 || refused.status == 403, "{}", refused.body);
 }
@@ -117,8 +120,8 @@ async fn tenants_never_see_each_other() {
     let tenant = mesh.ready["tenants"][1]["name"].as_str().unwrap().to_owned();
     let (ann, stranger) = (mesh.token("ann"), mesh.token_of(&tenant, "ann"));
     let conversation = group(&edge, &ann, "tea", &["bob"]).await;
-    // The same user id in another tenant is another person, even with the id of the conversation in
-    // hand.
+    // The same user id in another tenant is a different user, and gets no access even with the
+    // conversation id.
     for path in
         [format!("/v1/groups/{conversation}"), format!("/v1/conversations/{conversation}/messages")]
     {

@@ -3,8 +3,8 @@ use cargo_metadata::DependencyKind::Normal;
 use super::finding::{Finding, none};
 use super::tree::members;
 
-/// The crates that each crate may depend on, from the lowest to the highest.
-const ARROWS: &[(&str, &[&str])] = &[
+/// The workspace crates that each crate may depend on, from the lowest layer to the highest.
+const ALLOWED_DEPS: &[(&str, &[&str])] = &[
     ("wire", &[]),
     ("conversation", &["wire"]),
     ("checker", &["wire"]),
@@ -71,27 +71,27 @@ const ARROWS: &[(&str, &[&str])] = &[
             "wire",
         ],
     ),
-    ("push", OF_A_SERVICE),
-    ("search", OF_A_SERVICE),
-    ("media", OF_A_SERVICE),
-    ("hooks", OF_A_SERVICE),
-    ("moderation", OF_A_SERVICE),
-    ("export", OF_A_SERVICE),
+    ("push", SERVICE_DEPS),
+    ("search", SERVICE_DEPS),
+    ("media", SERVICE_DEPS),
+    ("hooks", SERVICE_DEPS),
+    ("moderation", SERVICE_DEPS),
+    ("export", SERVICE_DEPS),
     ("client", &["conversation", "net", "wire"]),
     ("allocator", &[]),
     ("cli-io", &["wire"]),
     ("control-api", &["auth", "client", "net", "tasks", "topology", "wire"]),
-    ("server", EVERYONE),
+    ("server", ALL_CRATES),
     ("tui", &["cli-io", "client", "control-api", "wire"]),
     (
         "bench",
         &[
             "admin",
             "auth",
+            "checker",
             "cli-io",
             "client",
             "control-api",
-            "conversation",
             "mesh",
             "net",
             "store",
@@ -103,14 +103,14 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("test-cluster", &[]),
     ("tidy", &[]),
     ("api-reference", &["hooks", "moderation", "search", "wire"]),
-    ("fuzz", EVERYONE),
-    ("hearth", EVERYONE),
-    ("sim", EVERYONE),
-    ("stories", EVERYONE),
+    ("fuzz", ALL_CRATES),
+    ("hearth", ALL_CRATES),
+    ("sim", ALL_CRATES),
+    ("stories", ALL_CRATES),
 ];
 
-/// No service knows another.
-const OF_A_SERVICE: &[&str] = &[
+/// The allowed dependencies of a service. Services must not depend on each other.
+const SERVICE_DEPS: &[&str] = &[
     "auth",
     "config",
     "conversation",
@@ -123,8 +123,8 @@ const OF_A_SERVICE: &[&str] = &[
     "wire",
 ];
 
-/// The binary and the stories put the parts together.
-const EVERYONE: &[&str] = &[
+/// The allowed dependencies of the binary and the end-to-end tests, which combine all crates.
+const ALL_CRATES: &[&str] = &[
     "allocator",
     "checker",
     "consumer",
@@ -160,11 +160,12 @@ const EVERYONE: &[&str] = &[
     "wire",
 ];
 
-/// Not even to test with: the one would pull in what the other must never see.
-const NEVER: &[(&str, &str)] =
+/// Dependencies that are forbidden even as dev-dependencies, because they would pull in code that
+/// the crate must never use.
+const FORBIDDEN_DEPS: &[(&str, &str)] =
     &[("edge", "store"), ("edge", "core-region"), ("core-region", "edge")];
 
-/// One owner for each outside library. Other crates ask the owner for what they need.
+/// The crates that may use each external library directly. Other crates go through these owners.
 const OWNERS: &[(&str, &[&str])] = &[
     ("quinn", &["mesh"]),
     ("foca", &["mesh"]),
@@ -177,15 +178,16 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("async-nats", &["export"]),
     ("hashring", &["topology"]),
     ("jsonwebtoken", &["auth"]),
-    // `admin` for the admin endpoint of every process; `server` for the loopback port by which its
-    // own commands steer a mesh that runs on one machine.
+    // `admin` serves the admin endpoint of every process. `server` serves the loopback port through
+    // which the CLI controls a local mesh.
     ("axum", &["edge", "admin", "server"]),
-    // The two ends of the WebSocket; a watcher and a load generator that share nothing with either.
+    // The two ends of the WebSocket, plus a simulated client and a load generator that share no
+    // code with either.
     ("tokio-tungstenite", &["edge", "client", "sim", "bench"]),
     ("turmoil-net", &["sim"]),
 ];
 
-/// Dependencies that bring a clock, a socket, a task or randomness into a crate of rules.
+/// Dependencies that would bring a clock, sockets, tasks or randomness into a pure logic crate.
 const IMPURE: &[&str] = &[
     "async-trait",
     "futures-util",
@@ -201,13 +203,13 @@ const IMPURE: &[&str] = &[
 ];
 
 #[test]
-fn crates_know_only_whom_they_may() {
+fn crates_depend_only_on_their_allowed_crates() {
     let mut findings = Vec::new();
     for member in members() {
-        let Some((_, allowed)) = ARROWS.iter().find(|(name, _)| *name == member.name) else {
+        let Some((_, allowed)) = ALLOWED_DEPS.iter().find(|(name, _)| *name == member.name) else {
             findings.push(Finding::new(
                 member.manifest(),
-                format!("`{}` has no line in the table of arrows", member.name),
+                format!("`{}` has no entry in ALLOWED_DEPS", member.name),
             ));
             continue;
         };
@@ -221,20 +223,21 @@ fn crates_know_only_whom_they_may() {
         }
     }
     none(
-        "arrows between our crates point only downwards",
-        "move the code to the side that may know both, or pass the value in; a new crate gets its line in ARROWS of tests/tidy/arrows.rs",
+        "workspace crates depend only on lower layers",
+        "move the code to a crate that may depend on both, or pass the value in; add new \
+         crates to ALLOWED_DEPS in tests/tidy/arrows.rs",
         findings,
     );
 }
 
 #[test]
-fn an_edge_never_sees_a_store_not_even_in_its_tests() {
+fn the_edge_never_depends_on_the_store_even_in_tests() {
     let mut findings = Vec::new();
     for member in members() {
         for dep in member
             .deps
             .iter()
-            .filter(|dep| NEVER.contains(&(member.name.as_str(), dep.name.as_str())))
+            .filter(|dep| FORBIDDEN_DEPS.contains(&(member.name.as_str(), dep.name.as_str())))
         {
             findings.push(Finding::new(
                 member.manifest(),
@@ -243,14 +246,14 @@ fn an_edge_never_sees_a_store_not_even_in_its_tests() {
         }
     }
     none(
-        "edges hold no durable state; edges and cores meet only on the mesh",
-        "test an edge against frames on a mesh, and both together in tests/",
+        "edges hold no durable state, and communicate with cores only over the mesh",
+        "test an edge against mesh frames, and test edges and cores together in tests/",
         findings,
     );
 }
 
 #[test]
-fn nobody_links_the_simulator() {
+fn no_other_crate_links_the_simulator() {
     let mut findings = Vec::new();
     for member in members() {
         for dep in
@@ -263,14 +266,14 @@ fn nobody_links_the_simulator() {
         }
     }
     none(
-        "the simulator replaces functions of libc, so no other crate links it, not even to test with",
-        "start the program `hearth-sim`",
+        "the simulator overrides libc functions, so no other crate may link it, even in tests",
+        "run the `hearth-sim` binary instead",
         findings,
     );
 }
 
 #[test]
-fn each_outside_library_has_one_owner() {
+fn each_external_library_is_used_only_by_its_owners() {
     let mut findings = Vec::new();
     for member in members().iter().filter(|member| member.name != "stories") {
         let name = member.name.as_str();
@@ -280,20 +283,21 @@ fn each_outside_library_has_one_owner() {
                 continue;
             };
             if !owners.contains(&name) {
-                let what = format!("`{}` belongs to {}", dep.name, owners.join(", "));
+                let what = format!("`{}` may only be used by {}", dep.name, owners.join(", "));
                 findings.push(Finding::new(member.manifest(), what));
             }
         }
     }
     none(
-        "one owner for each outside library",
-        "ask the owner's crate for what you need, in words of our own",
+        "each external library is used only by the crates that own it",
+        "use the owning crate's API, and extend it without exposing the library's types if \
+         necessary",
         findings,
     );
 }
 
 #[test]
-fn the_crates_of_rules_have_no_clock_no_chance_and_no_tasks() {
+fn pure_crates_do_not_depend_on_clocks_randomness_or_tasks() {
     let mut findings = Vec::new();
     for member in members()
         .iter()
@@ -308,8 +312,8 @@ fn the_crates_of_rules_have_no_clock_no_chance_and_no_tasks() {
         }
     }
     none(
-        "rules are pure",
-        "let the driver pass in `now`, random bytes and what it has read",
+        "the logic crates are pure",
+        "have the caller pass in the current time, random bytes and any data that it has read",
         findings,
     );
 }

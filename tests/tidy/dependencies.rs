@@ -7,8 +7,8 @@ use super::tree::{Member, files, members, read, workspace_dependencies};
 
 const EXPLAINED: &str = "docs/internals/dependencies.md";
 
-/// The outside crates that have a line: a table row that starts with the name in backticks, and
-/// what follows it.
+/// Parses the table rows that start with a name in backticks. Returns the line number, the name and
+/// the remaining cells of each row.
 fn explained() -> Vec<(usize, String, Vec<String>)> {
     let text = read(EXPLAINED).unwrap_or_default();
     let row = |(at, line): (usize, &str)| {
@@ -29,12 +29,12 @@ fn outside() -> BTreeSet<String> {
     crates.map(|(name, _)| name).chain(npm_packages()).collect()
 }
 
-/// Without ours, and without the type declarations of others.
+/// Returns the npm dependencies, excluding workspace packages and `@types` packages.
 fn npm_packages() -> Vec<String> {
     let mut names = Vec::new();
     for file in files().iter().filter(|file| file.ends_with("package.json")) {
-        let manifest: serde_json::Value =
-            serde_json::from_str(&read(file).unwrap_or_default()).expect("npm took it");
+        let manifest: serde_json::Value = serde_json::from_str(&read(file).unwrap_or_default())
+            .expect("package.json is valid JSON");
         let tables = ["dependencies", "devDependencies"].map(|key| manifest[key].as_object());
         names.extend(tables.into_iter().flatten().flat_map(|table| table.keys().cloned()));
     }
@@ -43,23 +43,23 @@ fn npm_packages() -> Vec<String> {
 }
 
 #[test]
-fn every_outside_library_is_explained_in_one_line() {
+fn every_external_dependency_is_documented_in_one_row() {
     let explained = explained();
     let outside = outside();
     let mut findings = Vec::new();
     for name in &outside {
         if !explained.iter().any(|(_, explained, _)| explained == name) {
-            findings.push(Finding::new(EXPLAINED, format!("`{name}` has no line")));
+            findings.push(Finding::new(EXPLAINED, format!("`{name}` has no row")));
         }
     }
     let mut seen = BTreeSet::new();
     for (line, name, cells) in &explained {
         let wrong = if !outside.contains(name) {
-            Some("is no dependency of this workspace")
+            Some("is not a dependency of this workspace")
         } else if !seen.insert(name) {
-            Some("stands here twice")
+            Some("is listed twice")
         } else if cells.len() != 2 || cells.iter().any(String::is_empty) {
-            Some("needs two cells: what for, and why this one")
+            Some("needs two cells: its purpose, and why it was chosen")
         } else {
             None
         };
@@ -68,30 +68,32 @@ fn every_outside_library_is_explained_in_one_line() {
         );
     }
     none(
-        "docs/internals/dependencies.md explains the outside crates and npm packages, and nothing else",
-        "a line `| name | what for | why this one |` for each, with the name in backticks; take the line of a dropped one out",
+        "docs/internals/dependencies.md lists exactly the external crates and npm packages \
+         in use",
+        "add a row `| name | purpose | why it was chosen |` for each dependency, with the \
+         name in backticks, and remove the rows of dropped dependencies",
         findings,
     );
 }
 
 #[test]
-fn every_version_of_the_workspace_is_wanted_by_some_crate() {
+fn every_workspace_dependency_is_used_by_some_crate() {
     let members = members();
     let wanted: BTreeSet<&str> =
         members.iter().flat_map(|member| &member.deps).map(|dep| dep.name.as_str()).collect();
     let unwanted =
         workspace_dependencies().into_iter().filter(|(name, _)| !wanted.contains(name.as_str()));
     none(
-        "the root manifest names only versions that some crate asks for",
-        "take it out of [workspace.dependencies] and out of docs/internals/dependencies.md; it comes back with the code that needs it",
+        "the root manifest lists only dependencies that some crate uses",
+        "remove it from [workspace.dependencies] and from docs/internals/dependencies.md",
         unwanted
-            .map(|(name, _)| Finding::new("Cargo.toml", format!("nobody depends on `{name}`")))
+            .map(|(name, _)| Finding::new("Cargo.toml", format!("no crate depends on `{name}`")))
             .collect(),
     );
 }
 
 #[test]
-fn every_dependency_of_a_crate_is_named_in_its_source() {
+fn every_dependency_of_a_crate_is_used_in_its_source() {
     let files = files();
     let mut findings = Vec::new();
     for member in members() {
@@ -104,26 +106,26 @@ fn every_dependency_of_a_crate_is_named_in_its_source() {
                 .collect()
         };
         let (mut product, all) = (texts(&format!("{}/src/", member.dir)), texts(&member.dir));
-        // The Rust driver of the conformance suite is a program, and stands beside the other drivers.
+        // The Rust driver of the conformance suite is a binary, although it lives with the other
+        // drivers.
         product.extend(texts(&format!("{}/conformance/drivers/", member.dir)));
         for dep in &member.deps {
             let sources = if dep.kind == Normal { &product } else { &all };
             if !sources.iter().any(|text| names(text, &dep.name.replace('-', "_"))) {
-                findings.push(Finding::new(
-                    member.manifest(),
-                    format!("`{}` is never named", dep.name),
-                ));
+                findings
+                    .push(Finding::new(member.manifest(), format!("`{}` is never used", dep.name)));
             }
         }
     }
     none(
         "a crate depends only on what it uses",
-        "take the dependency out of its manifest; what only tests use is a dev-dependency",
+        "remove the dependency from the manifest, or make it a dev-dependency if only tests \
+         use it",
         findings,
     );
 }
 
-/// Whether a source names a crate: `name::…`, `use name;`, `use name as …`.
+/// Returns whether source text refers to a crate, as in `name::…`, `use name;` or `use name as …`.
 fn names(text: &str, name: &str) -> bool {
     text.match_indices(name).any(|(at, _)| {
         let before = text[..at].chars().next_back();
@@ -140,14 +142,14 @@ fn crates_take_their_versions_from_the_workspace() {
     let mut findings = Vec::new();
     for member in members() {
         let manifest = read(&member.manifest()).expect("a member has a manifest");
-        let manifest: toml::Table = manifest.parse().expect("cargo took it");
+        let manifest: toml::Table = manifest.parse().expect("the manifest is valid TOML");
         for section in ["dependencies", "dev-dependencies", "build-dependencies"] {
             findings.extend(own_versions(&member, manifest.get(section)));
         }
         let inherits = manifest.get("lints").and_then(|lints| lints.get("workspace"))
             == Some(&toml::Value::Boolean(true));
         if !inherits {
-            findings.push(Finding::new(member.manifest(), "has lints of its own"));
+            findings.push(Finding::new(member.manifest(), "does not inherit the workspace lints"));
         }
     }
     none(
@@ -163,13 +165,13 @@ fn own_versions(member: &Member, section: Option<&toml::Value>) -> Vec<Finding> 
         value.get("version").is_some() || value.get("path").is_some() || value.is_str()
     });
     own.map(|(name, _)| {
-        Finding::new(member.manifest(), format!("`{name}` has a version of its own"))
+        Finding::new(member.manifest(), format!("`{name}` does not use the workspace version"))
     })
     .collect()
 }
 
 #[test]
-fn a_crate_is_named_by_its_paths_and_imports_only() {
+fn only_paths_and_imports_count_as_uses_of_a_crate() {
     assert!(
         names("use rand::Rng;", "rand")
             && names("use mesh;", "mesh")

@@ -4,8 +4,8 @@ use std::path::{Component, Path, PathBuf};
 use super::finding::{Finding, none};
 use super::tree::{exists, files, members, read};
 
-/// The page that follows one message through the system.
-const WALK: &str = "docs/internals/architecture.md";
+/// The architecture page, which follows one message through the system.
+const ARCHITECTURE: &str = "docs/internals/architecture.md";
 /// The table of contents of the mdBook site.
 const SUMMARY: &str = "docs/SUMMARY.md";
 /// The page that quotes log messages.
@@ -53,7 +53,7 @@ fn every_page_is_in_the_table_of_contents() {
 }
 
 #[test]
-fn paths_in_code_spans_exist() {
+fn paths_in_code_spans_refer_to_existing_files() {
     let tops: Vec<String> =
         files().iter().filter_map(|file| Some(file.split_once('/')?.0.to_owned())).collect();
     let mut findings = Vec::new();
@@ -76,7 +76,7 @@ fn paths_in_code_spans_exist() {
 
 #[test]
 fn the_architecture_page_links_to_every_crate() {
-    let targets = linked_files(WALK);
+    let targets = linked_files(ARCHITECTURE);
     let missing = members().into_iter().filter(|member| {
         member.name != "stories"
             && !targets.iter().any(|target| Path::new(target).starts_with(&member.dir))
@@ -84,7 +84,9 @@ fn the_architecture_page_links_to_every_crate() {
     none(
         "the architecture page covers every crate",
         "describe the crate's role and link to its source",
-        missing.map(|member| Finding::new(WALK, format!("no link into {}", member.dir))).collect(),
+        missing
+            .map(|member| Finding::new(ARCHITECTURE, format!("no link into {}", member.dir)))
+            .collect(),
     );
 }
 

@@ -1,10 +1,10 @@
 use std::fmt::Write as _;
 
-/// One place that breaks a rule.
+/// One violation of a rule.
 pub(super) struct Finding {
-    /// A file of the tree, or what else has a name.
+    /// The file, or other named item, that violates the rule.
     pub(super) at: String,
-    /// The line in it, from 1; 0 for the whole.
+    /// Line number, starting at 1, or 0 if the finding applies to the whole file.
     pub(super) line: usize,
     pub(super) what: String,
 }
@@ -19,10 +19,10 @@ impl Finding {
     }
 }
 
-/// Panics with all findings, if there are any, so that one run shows everything that breaks the
-/// rule.
+/// Panics if there are any findings. Lists all of them, so that one run shows every violation of
+/// the rule.
 #[track_caller]
-pub(super) fn none(rule: &str, cure: &str, mut findings: Vec<Finding>) {
+pub(super) fn none(rule: &str, hint: &str, mut findings: Vec<Finding>) {
     if findings.is_empty() {
         return;
     }
@@ -30,8 +30,8 @@ pub(super) fn none(rule: &str, cure: &str, mut findings: Vec<Finding>) {
     let mut out = format!("\n\n  rule: {rule}\n");
     for Finding { at, line, what } in &findings {
         let place = if *line == 0 { at.clone() } else { format!("{at}:{line}") };
-        writeln!(out, "    {place}: {what}").expect("a string takes everything");
+        writeln!(out, "    {place}: {what}").expect("writing to a String cannot fail");
     }
-    writeln!(out, "  cure: {cure}").expect("a string takes everything");
+    writeln!(out, "  hint: {hint}").expect("writing to a String cannot fail");
     panic!("{out}");
 }

@@ -1,31 +1,32 @@
-//! The shape of the tree: what a reader was promised, and what no compiler checks.
+//! Repository lints: checks of structure, dependencies and documentation that the compiler does not
+//! perform.
 //!
-//! Each module holds one kind of promise. A failure names the rule, the places that break it, and
-//! the cure.
+//! Each module checks one kind of rule. A failure shows the rule, every violation, and a hint for
+//! fixing it.
 
-/// Findings, and their report.
+/// Rule violations and their report.
 mod finding;
 /// The files and crates of the workspace.
 mod tree;
 
-/// Dependencies between crates, and the owner of each outside library.
+/// Allowed dependencies between crates, and the owners of each external library.
 mod arrows;
-/// Files of a crate that need each other.
+/// Dependency cycles between the files of a crate.
 mod cycles;
-/// Every outside crate is used, and is explained.
+/// Every external dependency is used and documented.
 mod dependencies;
-/// Headers, sizes, imports and the names of tests.
+/// Comments and pages use standard engineering English.
+mod prose;
+/// Crate headers, size limits, banned imports and test names.
 mod shape;
 /// Text that no file may contain.
 mod text;
 /// Every ignored test belongs to a suite of `.ci/run` or `tests/soak`.
 mod tiers;
-/// Retired words, each with its cure.
-mod words;
 
-/// README and docs name only what exists.
+/// The README and the docs refer only to things that exist.
 mod docs;
-/// Every metric is explained.
+/// Every metric is documented.
 mod metrics;
-/// The descriptions of the public protocol say what the code says.
+/// The specifications of the public protocol match the code.
 mod protocol;

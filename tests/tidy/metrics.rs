@@ -51,7 +51,7 @@ fn listed() -> Vec<Metric> {
     rows.0
 }
 
-/// The metrics that code names.
+/// Returns the metric names that appear as string literals in `text`.
 fn named(text: &str) -> BTreeSet<&str> {
     let is_name = |word: &&str| {
         word.strip_prefix("hearth_")
@@ -112,7 +112,7 @@ fn the_metrics_reference_is_current() {
 }
 
 #[test]
-fn metrics_are_told_from_other_words() {
+fn metric_names_are_distinguished_from_other_strings() {
     let code =
         r#"counter!("hearth_a_total"); "hearth_"; "hearth_test_x"; "hearth_b{x}"; "hearth_c2""#;
     assert_eq!(named(code).into_iter().collect::<Vec<_>>(), ["hearth_a_total", "hearth_c2"]);

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::described::{Descriptions, name_of};
 use super::finding::{Finding, none};
 
-const CURE: &str = "correct the description; if it is right, then the code broke a promise: names, fields and meanings that are out stay";
+const HINT: &str = "correct the description; if it is right, the code broke compatibility: released names, fields and meanings must not change";
 
 #[test]
 fn every_frame_is_described_with_its_payload() {
@@ -44,7 +44,7 @@ fn every_frame_is_described_with_its_payload() {
             }
         }
     }
-    none("the descriptions have the frames that the code has, and no others", CURE, findings);
+    none("the descriptions have the frames that the code has, and no others", HINT, findings);
 }
 
 #[test]
@@ -60,11 +60,11 @@ fn every_route_is_described() {
     for route in described.iter().filter(|route| !offered.contains_key(*route)) {
         findings.push(Finding::new(described::OPENAPI, format!("{route} is in no router")));
     }
-    none("the description has the routes that the nodes have, and no others", CURE, findings);
+    none("the description has the routes that the nodes have, and no others", HINT, findings);
 }
 
 #[test]
-fn every_reference_in_a_description_leads_somewhere() {
+fn every_reference_in_a_description_resolves() {
     let described = Descriptions::load();
     let mut findings = Vec::new();
     for (file, reference) in described.references() {

@@ -5,95 +5,101 @@ use syn::visit::{self, Visit};
 use super::finding::{Finding, none};
 use super::tree::{Member, files, members, read};
 
-/// Longest file, without its unit tests. Most have 100 to 350 lines.
+/// Maximum length of a file in lines, excluding unit tests. Most files have 100 to 350 lines.
 const FILE_LINES_MAX: usize = 500;
-/// Longest function. Most have 5 to 40 lines.
+/// Maximum length of a function in lines. Most functions have 5 to 40 lines.
 const FUNCTION_LINES_MAX: usize = 80;
-/// Files and functions (`file::fn name`) that are still longer, with their lines. A number here may
-/// only become smaller.
-const LONGER: &[(&str, usize)] = &[];
+/// Files and functions (`file::fn name`) that still exceed the limits, with their allowed lengths.
+/// These numbers may only decrease.
+const LENGTH_EXCEPTIONS: &[(&str, usize)] = &[];
 
-/// The longest that a file or function may be.
+/// Returns the maximum length of a file or function, taking exceptions into account.
 fn lines_max(name: &str, usual: usize) -> usize {
-    LONGER.iter().find(|(longer, _)| *longer == name).map_or(usual, |(_, lines)| *lines)
+    LENGTH_EXCEPTIONS.iter().find(|(longer, _)| *longer == name).map_or(usual, |(_, lines)| *lines)
 }
 
-/// A path that node code may not name: two neighbouring words, the exceptions, and the cure.
+/// A banned pair of adjacent path segments, with its exceptions and a hint on what to use instead.
 struct Ban {
     path: (&'static str, &'static str),
-    /// Crates or files in which it is the point, each with its reason.
+    /// Crates or files that are exempt, each with the reason.
     allowed: &'static [(&'static str, &'static str)],
-    /// Crates in which it is banned; empty for all.
+    /// The crates to which the ban applies. Empty means all crates.
     only_in: &'static [&'static str],
-    cure: &'static str,
+    hint: &'static str,
 }
 
 const SOCKETS: (&str, &str) = ("crates/net/", "the only place that opens sockets");
-const COMMITTER: (&str, &str) =
-    ("crates/store/src/embedded/committer.rs", "lives as long as its replica, in fdatasync");
-const SIMULATED: (&str, &str) =
-    ("topology/sim/src/net.rs", "the simulator's sockets, which bear the names of tokio's");
+const COMMITTER: (&str, &str) = (
+    "crates/store/src/embedded/committer.rs",
+    "a thread that runs for the lifetime of its replica and blocks in fdatasync",
+);
+const SIMULATED: (&str, &str) = (
+    "topology/sim/src/net.rs",
+    "the simulator's socket types, which have the same names as tokio's",
+);
 const SIMULATOR: (&str, &str) = (
     "topology/sim/src/",
-    "no node: each run has a thread of its own, which is what makes it repeatable",
+    "not node code: each run has its own thread, which makes it deterministic",
 );
 const BARE_SERVER: (&str, &str) = (
     "crates/bench/src/control/server.rs",
-    "the control of the benchmarks, which must have nothing of ours below it",
+    "the control of the benchmarks, which must not use any Hearth code",
 );
-const STDIN: (&str, &str) =
-    ("crates/cli-io/src/interrupt.rs", "a runtime that ends would wait for this read for ever");
+const STDIN: (&str, &str) = (
+    "crates/cli-io/src/interrupt.rs",
+    "runtime shutdown would wait forever for this blocking read",
+);
 const REPAIR: (&str, &str) =
     ("crates/store/src/embedded.rs", "reads whole replicas, which blocks for seconds");
 
-const RULES: &[&str] = &["wire", "conversation", "topology", "limits"];
+const PURE_CRATES: &[&str] = &["wire", "conversation", "topology", "limits"];
 
 const BANS: &[Ban] = &[
     ban(
         ("tokio", "net"),
         &[SOCKETS, SIMULATED],
         &[],
-        "take a `net::Net`, so that the simulator can stand below",
+        "take a `net::Net`, so that the simulator can replace it",
     ),
     ban(
         ("net", "TcpStream"),
         &[SOCKETS, SIMULATED],
         &[],
-        "take a `net::Net`, so that the simulator can stand below",
+        "take a `net::Net`, so that the simulator can replace it",
     ),
     ban(
         ("net", "TcpListener"),
         &[SOCKETS, SIMULATED, BARE_SERVER],
         &[],
-        "take a `net::Listener`, so that the simulator can stand below",
+        "take a `net::Listener`, so that the simulator can replace it",
     ),
     ban(
         ("net", "UdpSocket"),
         &[SOCKETS, SIMULATED],
         &[],
-        "take a `net::Udp`, so that the simulator can stand below",
+        "take a `net::Udp`, so that the simulator can replace it",
     ),
     ban(("futures", "select"), &[], &[], "`tokio::select!`, whose order can be seeded"),
     ban(("futures_util", "select"), &[], &[], "`tokio::select!`, whose order can be seeded"),
     ban(("futures_util", "select_biased"), &[], &[], "`tokio::select!` with `biased;`"),
-    ban(("thread", "spawn"), &[], &[], "a supervised task; `spawn_blocking` for work that blocks"),
+    ban(("thread", "spawn"), &[], &[], "a supervised task, or `spawn_blocking` for blocking work"),
     ban(
         ("thread", "Builder"),
         &[COMMITTER, REPAIR, SIMULATOR, STDIN],
         &[],
-        "a supervised task; `spawn_blocking` for work that blocks",
+        "a supervised task, or `spawn_blocking` for blocking work",
     ),
-    ban(("SystemTime", "now"), &[], RULES, "let the caller pass in `now`"),
-    ban(("Instant", "now"), &[], RULES, "let the caller pass in `now`"),
+    ban(("SystemTime", "now"), &[], PURE_CRATES, "let the caller pass in `now`"),
+    ban(("Instant", "now"), &[], PURE_CRATES, "let the caller pass in `now`"),
 ];
 
 const fn ban(
     path: (&'static str, &'static str),
     allowed: &'static [(&'static str, &'static str)],
     only_in: &'static [&'static str],
-    cure: &'static str,
+    hint: &'static str,
 ) -> Ban {
-    Ban { path, allowed, only_in, cure }
+    Ban { path, allowed, only_in, hint }
 }
 
 impl Ban {
@@ -103,14 +109,14 @@ impl Ban {
     }
 }
 
-/// A source of the product, parsed.
+/// A parsed source file of the product.
 pub(super) struct Source {
     pub(super) file: String,
     text: String,
     pub(super) syntax: syn::File,
 }
 
-/// The sources of a crate, without the files that are its unit tests.
+/// Returns the parsed source files of a crate, excluding files that contain only unit tests.
 pub(super) fn product(member: &Member, files: &[String]) -> Vec<Source> {
     let folder = format!("{}/src/", member.dir);
     let sources = member.sources(files).into_iter().filter(|file| file.starts_with(&folder));
@@ -128,7 +134,8 @@ pub(super) fn product(member: &Member, files: &[String]) -> Vec<Source> {
     parsed.into_iter().filter(|source| !is_test(&source.file)).collect()
 }
 
-/// The paths, without `.rs`, of the modules that a file declares as `#[cfg(test)] mod name;`.
+/// Returns the paths, without `.rs`, of the modules that a file declares as
+/// `#[cfg(test)] mod name;`.
 fn test_files(source: &Source) -> Vec<String> {
     let folder = match source.file.strip_suffix(".rs").and_then(|path| path.rsplit_once('/')) {
         Some((folder, "lib" | "main" | "mod")) => folder.to_owned(),
@@ -143,7 +150,7 @@ fn test_files(source: &Source) -> Vec<String> {
     tests.map(|name| format!("{folder}/{name}")).collect()
 }
 
-/// Whether the item is only there under test.
+/// Returns whether an item is compiled only for tests.
 fn is_test(attrs: &[syn::Attribute]) -> bool {
     attrs.iter().any(|attr| {
         let syn::Meta::List(list) = &attr.meta else { return attr.path().is_ident("test") };
@@ -160,7 +167,7 @@ fn lines_of(spanned: &impl Spanned) -> usize {
 }
 
 #[test]
-fn every_crate_starts_with_what_it_is() {
+fn every_crate_starts_with_a_doc_comment() {
     let mut findings = Vec::new();
     for member in members() {
         let roots = ["src/lib.rs", "src/main.rs"].map(|file| format!("{}/{file}", member.dir));
@@ -172,13 +179,14 @@ fn every_crate_starts_with_what_it_is() {
     }
     none(
         "a crate starts with a `//!` header",
-        "say what it is, where in the story it stands (from whom, to whom), and what it must never do",
+        "describe what the crate does, where its input comes from and its output goes, and \
+         what it must never do",
         findings,
     );
 }
 
 #[test]
-fn files_and_functions_fit_into_a_head() {
+fn files_and_functions_stay_within_the_length_limits() {
     let files = files();
     let mut findings = Vec::new();
     for source in members().iter().flat_map(|member| product(member, &files)) {
@@ -187,15 +195,16 @@ fn files_and_functions_fit_into_a_head() {
         let lines = source.text.lines().count() - tests;
         let max = lines_max(&source.file, FILE_LINES_MAX);
         if lines > max {
-            findings.push(Finding::new(&source.file, format!("{lines} lines, {max} at most")));
+            findings
+                .push(Finding::new(&source.file, format!("{lines} lines, but the limit is {max}")));
         }
         let mut functions = Functions { file: &source.file, findings: Vec::new() };
         functions.visit_file(&source.syntax);
         findings.append(&mut functions.findings);
     }
     none(
-        "no file and no function is too long to be understood at once",
-        "find the second thing that it does, and give that a name and a place",
+        "files and functions stay within the length limits",
+        "extract one of its responsibilities into a separate function or module",
         findings,
     );
 }
@@ -209,7 +218,7 @@ fn attrs(item: &syn::Item) -> &[syn::Attribute] {
     }
 }
 
-/// Finds the functions that are too long.
+/// A visitor that finds functions that are too long.
 struct Functions<'a> {
     file: &'a str,
     findings: Vec<Finding>,
@@ -221,7 +230,7 @@ impl Functions<'_> {
         let name = format!("{}::fn {}", self.file, signature.ident);
         let max = lines_max(&name, FUNCTION_LINES_MAX);
         if lines > max {
-            let what = format!("fn {}: {lines} lines, {max} at most", signature.ident);
+            let what = format!("fn {}: {lines} lines, but the limit is {max}", signature.ident);
             self.findings.push(Finding::on_line(self.file, signature.span().start().line, what));
         }
     }
@@ -253,7 +262,7 @@ impl<'ast> Visit<'ast> for Functions<'_> {
 }
 
 #[test]
-fn node_code_opens_no_socket_starts_no_thread_and_rules_read_no_clock() {
+fn node_code_uses_no_raw_sockets_or_threads_and_pure_crates_read_no_clock() {
     let files = files();
     let mut findings = Vec::new();
     for member in members()
@@ -270,7 +279,7 @@ fn node_code_opens_no_socket_starts_no_thread_and_rules_read_no_clock() {
                 for ban in
                     BANS.iter().filter(named).filter(|ban| ban.holds_in(member, &source.file))
                 {
-                    let what = format!("names {}; instead: {}", path.join("::"), ban.cure);
+                    let what = format!("uses {}; instead: {}", path.join("::"), ban.hint);
                     findings.push(Finding::on_line(&source.file, line, what));
                 }
             }
@@ -278,16 +287,16 @@ fn node_code_opens_no_socket_starts_no_thread_and_rules_read_no_clock() {
     }
     none(
         "the product runs unchanged on virtual time",
-        "do as the line says; where it is the point of the file, allow it in BANS of tests/tidy/shape.rs, with the reason",
+        "follow the suggestion in the finding, or add an exception with a reason to BANS in \
+         tests/tidy/shape.rs",
         findings,
     );
 }
 
-/// Collects every path that is named outside tests: in `use`, in code, and among the tokens of
-/// macros.
+/// A visitor that collects every path outside tests: in imports, in code and in macro arguments.
 #[derive(Default)]
 pub(super) struct Paths {
-    /// Line, and words.
+    /// The line number and segments of each path.
     pub(super) found: Vec<(usize, Vec<String>)>,
 }
 
@@ -311,7 +320,7 @@ impl Paths {
         }
     }
 
-    /// Finds `a::b::c` among the tokens of a macro, which the parser does not look into.
+    /// Finds paths such as `a::b::c` in the tokens of a macro, which syn does not parse.
     fn scan(&mut self, tokens: TokenStream) {
         let (mut path, mut line, mut colons): (Vec<String>, usize, usize) = (Vec::new(), 0, 0);
         for token in tokens {
@@ -356,7 +365,7 @@ impl<'ast> Visit<'ast> for Paths {
 }
 
 #[test]
-fn every_allowance_is_still_needed() {
+fn every_exception_to_a_ban_is_still_needed() {
     let files = files();
     let sources: Vec<Source> =
         members().iter().flat_map(|member| product(member, &files)).collect();
@@ -373,14 +382,14 @@ fn every_allowance_is_still_needed() {
                         .any(|(_, path)| path.windows(2).any(|two| two == [ban.path.0, ban.path.1]))
                 });
             if !needed && *place != SOCKETS.0 {
-                let what = format!("{}::{} is not named there ({reason})", ban.path.0, ban.path.1);
+                let what = format!("{}::{} is not used there ({reason})", ban.path.0, ban.path.1);
                 findings.push(Finding::new(*place, what));
             }
         }
     }
     none(
-        "an allowance goes when its reason goes",
-        "take it out of BANS in tests/tidy/shape.rs",
+        "exceptions are removed when they are no longer needed",
+        "remove the exception from BANS in tests/tidy/shape.rs",
         findings,
     );
 }
@@ -402,7 +411,7 @@ fn tests_are_named_as_sentences() {
     }
     none(
         "tests are named as sentences",
-        "say what holds: `a_retry_across_takeover_keeps_its_seq`",
+        "state the behavior that the test checks, as in `a_retry_across_takeover_keeps_its_seq`",
         findings,
     );
 }
@@ -425,7 +434,7 @@ impl<'ast> Visit<'ast> for Tests {
 }
 
 #[test]
-fn the_finder_of_paths_looks_into_imports_code_and_macros_but_not_into_tests() {
+fn the_path_visitor_covers_imports_code_and_macros_but_skips_tests() {
     let source = "
         use std::{net::{SocketAddr, TcpStream as Wire}, time};
         fn now() -> u64 { futures_util::select! { _ = time::Instant::now() => 1, _ = f(&[thread::spawn(g)]) => 2 } }
@@ -433,7 +442,7 @@ fn the_finder_of_paths_looks_into_imports_code_and_macros_but_not_into_tests() {
         mod tests { use tokio::net::TcpListener; }
     ";
     let mut paths = Paths::default();
-    paths.visit_file(&syn::parse_file(source).expect("it is Rust"));
+    paths.visit_file(&syn::parse_file(source).expect("the source is valid Rust"));
     let banned = |ban: &&Ban| {
         paths
             .found
@@ -444,7 +453,7 @@ fn the_finder_of_paths_looks_into_imports_code_and_macros_but_not_into_tests() {
     assert_eq!(
         found,
         [("net", "TcpStream"), ("futures_util", "select"), ("thread", "spawn"), ("Instant", "now")],
-        "of {:?}",
+        "paths found: {:?}",
         paths.found
     );
 }

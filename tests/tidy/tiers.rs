@@ -1,7 +1,8 @@
 use super::finding::{Finding, none};
 use super::tree::{files, read};
 
-/// Whether `tests/common.sh` finds the test that has this attribute and this next line.
+/// Returns whether `tests/common.sh` can find a test with this attribute, followed by the line
+/// `next`.
 fn names_a_suite(attribute: &str, next: &str) -> bool {
     let suite = ["#[ignore = \"ci: ", "#[ignore = \"soak: "]
         .iter()

@@ -5,28 +5,29 @@ use cargo_metadata::{DependencyKind, MetadataCommand};
 
 /// A crate of this workspace.
 pub(super) struct Member {
-    /// As the others call it: `wire`, `core-region`, `hearth`, `stories`.
+    /// The package name without the `hearth-` prefix, such as `wire`, `core-region`, `hearth` or
+    /// `stories`.
     pub(super) name: String,
-    /// Its folder, from the root.
+    /// The crate's directory, relative to the repository root.
     pub(super) dir: String,
     pub(super) deps: Vec<Dep>,
 }
 
 /// A dependency of a crate.
 pub(super) struct Dep {
-    /// As its user calls it.
+    /// The name under which the dependent crate imports it.
     pub(super) name: String,
-    /// Whether it is a crate of this workspace.
+    /// Whether the dependency is a workspace crate.
     pub(super) ours: bool,
     pub(super) kind: DependencyKind,
 }
 
-/// The root of the workspace.
+/// Returns the root directory of the workspace.
 pub(super) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this package is in tests/tidy")
 }
 
-/// The text of a file of the tree. None when there is no such file, or when it is not text.
+/// Reads a file of the repository. Returns `None` if it does not exist or is not UTF-8.
 pub(super) fn read(path: &str) -> Option<String> {
     fs::read_to_string(root().join(path)).ok()
 }
@@ -35,19 +36,18 @@ pub(super) fn exists(path: &str) -> bool {
     root().join(path).exists()
 }
 
-/// All files of the tree, from the root with `/`, sorted: what git would take, which is all that
-/// `.gitignore` leaves.
+/// Returns all files that `.gitignore` does not exclude, as sorted `/`-separated paths relative to
+/// the repository root.
 pub(super) fn files() -> Vec<String> {
     let ignored: Vec<String> =
         read(".gitignore").unwrap_or_default().lines().map(str::to_owned).collect();
     let mut files = Vec::new();
     let mut folders = vec![PathBuf::new()];
     while let Some(folder) = folders.pop() {
-        let entries =
-            fs::read_dir(root().join(&folder)).expect("a folder that was just listed can be read");
-        for entry in entries.map(|entry| entry.expect("a folder can be read to its end")) {
+        let entries = fs::read_dir(root().join(&folder)).expect("the directory is readable");
+        for entry in entries.map(|entry| entry.expect("the directory entry is readable")) {
             let path = folder.join(entry.file_name());
-            let text = path.to_str().expect("names of files are UTF-8").replace('\\', "/");
+            let text = path.to_str().expect("file names are UTF-8").replace('\\', "/");
             let ignores = |line: &String| match line.strip_prefix('/') {
                 Some(from_root) => from_root == text,
                 None => path.ends_with(line),
@@ -65,21 +65,22 @@ pub(super) fn files() -> Vec<String> {
     files
 }
 
-/// The crates of the workspace, in the order of its manifest's names.
+/// Returns the crates of the workspace, sorted by name.
 pub(super) fn members() -> Vec<Member> {
     let metadata = MetadataCommand::new()
         .manifest_path(root().join("Cargo.toml"))
         .no_deps()
         .exec()
-        .expect("cargo describes its own workspace");
+        .expect("cargo metadata succeeds");
     let mut members: Vec<Member> = metadata.packages.iter().map(member).collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
     members
 }
 
 fn member(package: &cargo_metadata::Package) -> Member {
-    let dir = package.manifest_path.parent().expect("a manifest lies in a folder");
-    let dir = Path::new(dir.as_str()).strip_prefix(root()).expect("a member lies below the root");
+    let dir = package.manifest_path.parent().expect("a manifest has a parent directory");
+    let dir =
+        Path::new(dir.as_str()).strip_prefix(root()).expect("a workspace member is under the root");
     let deps = package.dependencies.iter().map(|dep| Dep {
         name: dep.rename.clone().unwrap_or_else(|| dep.name.to_string()),
         ours: dep.path.is_some(),
@@ -87,18 +88,18 @@ fn member(package: &cargo_metadata::Package) -> Member {
     });
     Member {
         name: package.name.trim_start_matches("hearth-").to_owned(),
-        dir: dir.to_str().expect("names of folders are UTF-8").to_owned(),
+        dir: dir.to_str().expect("directory names are UTF-8").to_owned(),
         deps: deps.collect(),
     }
 }
 
 impl Member {
-    /// Its manifest, from the root.
+    /// Returns the path of the crate's manifest, relative to the repository root.
     pub(super) fn manifest(&self) -> String {
         format!("{}/Cargo.toml", self.dir)
     }
 
-    /// Those of the files that are its Rust sources, tests and examples included.
+    /// Filters `files` down to the crate's Rust sources, including tests and examples.
     pub(super) fn sources<'a>(&self, files: &'a [String]) -> Vec<&'a str> {
         let folder = format!("{}/", self.dir);
         let files = files.iter().map(String::as_str);
@@ -106,13 +107,16 @@ impl Member {
     }
 }
 
-/// The `[workspace.dependencies]` of the root: name and whether it is one of ours.
+/// Returns the name of each entry in `[workspace.dependencies]`, and whether it is a workspace
+/// crate.
 pub(super) fn workspace_dependencies() -> Vec<(String, bool)> {
-    let manifest: toml::Table =
-        read("Cargo.toml").expect("the root has a manifest").parse().expect("cargo took it");
+    let manifest: toml::Table = read("Cargo.toml")
+        .expect("the root has a manifest")
+        .parse()
+        .expect("the manifest is valid TOML");
     let dependencies = manifest["workspace"]["dependencies"]
         .as_table()
-        .expect("the root names all versions")
+        .expect("the root manifest has [workspace.dependencies]")
         .clone();
     dependencies.into_iter().map(|(name, value)| (name, value.get("path").is_some())).collect()
 }

@@ -1,6 +1,6 @@
-//! Where the nodes of a mesh are: `nodes.toml`, the same file for all of them. The world says which
-//! nodes there should be, this file where they can be reached; it changes more often, and can be
-//! read again while a node runs.
+//! The network addresses of a mesh's nodes, read from `nodes.toml`, which is the same on every
+//! node. The world defines which nodes exist, and this file defines where to reach them. It changes
+//! more often than the world and can be reloaded while a node runs.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -37,16 +37,16 @@ config::section! {
 /// The keys of `nodes.toml`.
 pub const FIELDS: &[Field] = NodesFile::FIELDS;
 
-/// A host, by name or number, and a port.
+/// A host name or IP address with a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostPort {
-    /// Without brackets.
+    /// The host, without the brackets of an IPv6 address.
     pub host: String,
-    /// Not 0.
+    /// The port, which is never 0.
     pub port: u16,
 }
 
-/// Not `host:port`.
+/// The error for text that is not of the form `host:port`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not of the form host:port, with a port from 1 to 65535")]
 pub struct InvalidHostPort;
@@ -57,7 +57,7 @@ impl FromStr for HostPort {
     fn from_str(text: &str) -> Result<Self, InvalidHostPort> {
         let (host, port) = text.rsplit_once(':').ok_or(InvalidHostPort)?;
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-        // Not `+80`, which `parse` takes.
+        // Reject a sign as in `+80`, which `parse` accepts.
         let is_bare = port.bytes().all(|byte| byte.is_ascii_digit());
         let port = port.parse().ok().filter(|port| *port != 0 && is_bare).ok_or(InvalidHostPort)?;
         let host = bare.unwrap_or(host);
@@ -87,32 +87,33 @@ impl<'de> Deserialize<'de> for HostPort {
     }
 }
 
-/// Where a node is.
+/// The addresses of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
-    /// For the other nodes.
+    /// The address that other nodes connect to.
     pub mesh: HostPort,
-    /// For clients; edges have one, cores none.
+    /// The URL that clients connect to. Only edges have one.
     pub url: Option<String>,
 }
 
-/// Where all nodes are.
+/// The addresses of all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Addresses(BTreeMap<NodeId, Address>);
 
 impl Addresses {
-    /// Reads `nodes.toml`. A node that the world does not start with may stand in it: regions grow.
+    /// Reads `nodes.toml`. The file may list nodes beyond the world's initial ones, because regions
+    /// can grow.
     ///
     /// # Errors
-    /// Everything that is wrong with the file.
+    /// Returns all errors in the file.
     pub fn read(path: &Path, world: &World) -> Result<Self, LoadError> {
         config::load(path, |root| Self::check(root, world))
     }
 
-    /// As [`Addresses::read`], from the text of the file.
+    /// Parses the text of `nodes.toml`, like [`Addresses::read`].
     ///
     /// # Errors
-    /// Everything that is wrong with it.
+    /// Returns all errors in the text.
     pub fn parse(text: &str, world: &World) -> Result<Self, ConfigErrors> {
         config::parse(text, |root| Self::check(root, world))
     }
@@ -143,18 +144,18 @@ impl Addresses {
         Some(Self(addresses))
     }
 
-    /// Where this one is.
+    /// Returns the addresses of `node`.
     #[must_use]
     pub fn of(&self, node: &NodeId) -> Option<&Address> {
         self.0.get(node)
     }
 
-    /// All, by id.
+    /// Returns all nodes and their addresses, ordered by ID.
     pub fn iter(&self) -> impl Iterator<Item = (&NodeId, &Address)> {
         self.0.iter()
     }
 
-    /// The edges and how clients reach them.
+    /// Returns each edge with its region and client URL.
     pub fn edges(&self) -> impl Iterator<Item = (&NodeId, RegionId, &str)> {
         self.0
             .iter()
@@ -183,7 +184,7 @@ fn url_error(node: &NodeId, url: Option<&str>) -> Option<(&'static str, &'static
     }
 }
 
-/// The example of the file.
+/// Returns a commented example of `nodes.toml`.
 #[must_use]
 pub fn example() -> String {
     let intro = "The addresses of all nodes in the mesh. Every node reads the same nodes.toml.\n\
@@ -201,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_found_by_their_ids_and_edges_by_their_urls() {
+    fn nodes_are_looked_up_by_id_and_edges_have_urls() {
         let text = "[[node]]\nid = \"eu-west/core/1\"\nmesh = \"[::1]:7400\"\n\
                     [[node]]\nid = \"eu-west/edge/spare\"\nmesh = \"edge.eu:7400\"\nurl = \"http://e:80\"\n";
         let addresses = read(text).unwrap();
@@ -219,9 +220,9 @@ mod tests {
     }
 
     #[test]
-    fn every_wrong_entry_is_told_with_its_line() {
+    fn every_invalid_entry_is_reported_with_its_line() {
         let entry = |id: &str, rest: &str| format!("[[node]]\nid = \"{id}\"\n{rest}\n");
-        let told = |text: String| read(&text).unwrap_err();
+        let error_of = |text: String| read(&text).unwrap_err();
         for (text, wanted) in [
             (
                 entry("atlantis/core/1", "mesh = \"a:1\""),
@@ -254,19 +255,24 @@ mod tests {
                 "unknown key \"port\" in [[node]]",
             ),
         ] {
-            let told = told(text);
-            assert!(told.contains(wanted) && told.lines().count() == 1, "{wanted}: {told}");
+            let error_of = error_of(text);
+            assert!(
+                error_of.contains(wanted) && error_of.lines().count() == 1,
+                "{wanted}: {error_of}"
+            );
         }
         let core = entry("eu-west/core/1", "mesh = \"a:1\"");
         assert!(
-            told(core.clone() + &entry("eu-west/core/1", "mesh = \"a:2\""))
+            error_of(core.clone() + &entry("eu-west/core/1", "mesh = \"a:2\""))
                 .contains("line 4: eu-west/core/1 is listed twice")
         );
-        assert!(told(core + &entry("eu-west/core/2", "mesh = \"a:1\"")).contains("both use a:1"));
+        assert!(
+            error_of(core + &entry("eu-west/core/2", "mesh = \"a:1\"")).contains("both use a:1")
+        );
     }
 
     #[test]
-    fn the_example_is_read() {
+    fn the_example_file_parses() {
         assert_eq!(read(&example()).unwrap().iter().count(), 1);
         let edge = example().replace("eu-west/core/1", "eu-west/edge/1").replace("#url", "url");
         assert_eq!(read(&edge).unwrap().edges().count(), 1);

@@ -1,20 +1,20 @@
-//! The world: which regions there are, what may rest where, and who serves what.
+//! The topology of a mesh: its regions, residency zones and tenants, and the placement of shards.
 //!
-//! A [`World`] is read from a TOML file and checked as a whole, so everyone who holds one may trust
-//! it. From it and the set of live cores, [`placement`] says which core serves a shard and who may
-//! take it over; edges and cores compute the same answer without asking each other. All of it is
-//! pure: no clock, no sockets, no files but the text that is passed in.
+//! A [`World`] is read from a TOML file and validated as a whole, so its users can rely on
+//! it. Given the live cores, [`placement`] computes which core serves a shard and which may
+//! take it over. Edges and cores reach the same result without coordination. The logic is
+//! pure: it uses no clock and no sockets, and depends only on its input.
 //!
-//! | module | what it answers |
+//! | Module | Contents |
 //! |---|---|
-//! | [`file`](mod@file) | what a world file may say, and what is wrong with this one |
+//! | [`file`](mod@file) | the format of a world file and its validation |
 //! | [`addresses`] | the network address of each node (`nodes.toml`) |
-//! | [`world`] | regions, zones, tenants, links: lookups, delays, where an edge may serve |
+//! | [`world`] | regions, zones, tenants and links, with lookups, delays and residency checks |
 //! | [`World::new_group_id`] and related | the ID and shard of a new conversation |
-//! | [`placement`] | which core of which region serves a shard, given who is alive |
+//! | [`placement`] | the core that serves each shard, given the live cores |
 //!
-//! Placement only *proposes*. Two nodes with different views may propose differently; the
-//! conditional claim in the store decides, and the loser follows.
+//! Placement only *proposes* an owner. Nodes with different views may propose different ones. The
+//! conditional claim in the store decides, and the losing node accepts the result.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

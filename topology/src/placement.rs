@@ -1,16 +1,16 @@
-//! Which core serves a shard: a pure function of the world and the live cores, so that edges and
-//! cores agree without asking each other.
+//! Maps each shard to the core that serves it. Placement is a pure function of the world and the
+//! live cores, so edges and cores agree on it without coordination.
 //!
-//! Inside a region, consistent hashing spreads the shards over the live cores. When a core joins,
-//! shards move to it and between no others; when one leaves, only its own move. If the home region
-//! has no live core left, a multi-region shard goes to the first region of its successor order that
-//! has one. A single-region shard stays at home and waits, because its data may be nowhere else,
-//! unless its home is failed over: then it goes to a successor, too, and stays there until the
-//! failover is taken back.
+//! Within a region, consistent hashing spreads the shards over the live cores. When a core joins,
+//! shards move only to it. When a core leaves, only its shards move. If the home region has no live
+//! core, a multi-region shard moves to the first region in its successor order that has one. A
+//! single-region shard waits for its home region, because its data may exist nowhere else. If the
+//! home region is failed over, the shard moves to a successor too and stays there until the
+//! failback.
 //!
-//! The hash is SHA-256 over explicit bytes. `hashring`'s own hasher has fixed keys, but what
-//! `#[derive(Hash)]` feeds it depends on the machine's word size and byte order; placement must be
-//! the same in every process of every build.
+//! The hash is SHA-256 over explicit bytes, because placement must be the same in every process of
+//! every build. `hashring`'s own hasher has fixed keys, but the bytes that `#[derive(Hash)]` feeds
+//! it depend on the machine's word size and byte order.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, Hash, Hasher};
@@ -21,80 +21,80 @@ use wire::{Durability, NodeId, NodeRole, RegionId, ShardId, ZoneId};
 
 use crate::world::{World, Zone};
 
-/// Points of each core on its region's ring. More points spread shards more evenly and cost time
-/// when the ring is built.
+/// Number of virtual nodes per core on its region's hash ring. More points spread the shards more
+/// evenly but make the ring slower to build.
 const POINTS_PER_CORE: u16 = 64;
 
-/// The input of placement beside the world, as one node sees it: the cores that are alive and not
-/// draining, and the regions that are failed over.
+/// One node's view of the dynamic inputs to placement: the cores that are alive and not draining,
+/// and the regions that are failed over.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LiveNodes {
     cores: BTreeSet<NodeId>,
     failed_over: FailedOver,
 }
 
-/// The regions that operators have failed over, with the zones concerned.
+/// The failed-over regions, each with the zone that the failover applies to.
 pub type FailedOver = BTreeSet<(ZoneId, RegionId)>;
 
 impl LiveNodes {
-    /// Of these nodes, the cores.
+    /// Creates a view from live nodes, ignoring those that are not cores.
     pub fn new(nodes: impl IntoIterator<Item = NodeId>) -> Self {
         let cores = nodes.into_iter().filter(|node| node.role == NodeRole::Core).collect();
         Self { cores, failed_over: FailedOver::new() }
     }
 
-    /// From a membership view: pairs of a node and whether it is draining.
+    /// Creates a view from pairs of a live node and whether it is draining.
     pub fn from_view<'a>(nodes: impl IntoIterator<Item = (&'a NodeId, bool)>) -> Self {
         Self::new(nodes.into_iter().filter(|(_, draining)| !draining).map(|(node, _)| node.clone()))
     }
 
-    /// With these regions failed over.
+    /// Sets the regions that are failed over.
     #[must_use]
     pub fn with_failed_over(self, failed_over: FailedOver) -> Self {
         Self { failed_over, ..self }
     }
 
-    /// Whether this core is one of them.
+    /// Returns whether `node` is a live core.
     #[must_use]
     pub fn contains(&self, node: &NodeId) -> bool {
         self.cores.contains(node)
     }
 
-    /// All of them, by region and name.
+    /// Returns all live cores, ordered by region and name.
     pub fn cores(&self) -> impl Iterator<Item = &NodeId> {
         self.cores.iter()
     }
 
-    /// Those of one region.
+    /// Returns the live cores of one region.
     pub fn of_region(&self, region: RegionId) -> impl Iterator<Item = &NodeId> {
         self.cores.iter().filter(move |node| node.region == region)
     }
 }
 
-/// The cores that may serve the shard, best first: all live cores of the home region in ring order,
-/// then, for multi-region, those of the other regions of its zone in successor order. Empty when no
-/// core may, or the world has no such shard.
+/// Returns the cores that may serve the shard in order of preference: the live cores of the home
+/// region in ring order, then, for a multi-region shard, those of the zone's other regions in
+/// successor order. The list is empty if no core is eligible or the shard is not in the world.
 #[must_use]
 pub fn candidates(world: &World, shard: &ShardId, live: &LiveNodes) -> Vec<NodeId> {
     Rings::of(live).candidates(&region_order(world, shard, live), shard)
 }
 
-/// The core that should serve the shard: the first candidate.
+/// Returns the core that should serve the shard, which is the first of its [`candidates`].
 #[must_use]
 pub fn owner(world: &World, shard: &ShardId, live: &LiveNodes) -> Option<NodeId> {
     owner_in(&region_order(world, shard, live), shard, live)
 }
 
-/// The node to ask for the owner of a shard, for a node that does not know which regions are failed
-/// over. It is [`owner`], except for a single-region shard whose home has no live core: then the
-/// core that would serve it after a failover.
+/// Returns the core to contact for a shard, for callers that do not know which regions are failed
+/// over. This is the [`owner`], except that for a single-region shard whose home has no live core,
+/// it is the core that would serve the shard after a failover.
 #[must_use]
-pub fn whom_to_ask(world: &World, shard: &ShardId, live: &LiveNodes) -> Option<NodeId> {
+pub fn request_target(world: &World, shard: &ShardId, live: &LiveNodes) -> Option<NodeId> {
     owner_in(&home_and_others(world, shard), shard, live)
 }
 
-/// The core of a region that follows shards served in other regions, and relays their feed to the
-/// edges: the first of its live cores in ring order.
+/// Returns the core of `region` that follows a shard served in another region and relays its feed
+/// to the local edges. This is the region's first live core in ring order.
 #[must_use]
 pub fn follower(shard: &ShardId, region: RegionId, live: &LiveNodes) -> Option<NodeId> {
     owner_in(&[region], shard, live)
@@ -105,10 +105,10 @@ fn owner_in(order: &[RegionId], shard: &ShardId, live: &LiveNodes) -> Option<Nod
     ring(live.of_region(*region)).get(&Key(shard)).map(|point| point.core.clone())
 }
 
-/// Whether `me` may claim the shard: it is the first candidate, and if the home region is another,
-/// it sees live cores in a majority of the zone's regions (its own included). A region that is cut
-/// off sees no majority and claims nothing. If both sides of a cut claimed, the conditional write
-/// would let only one win, but they would take the shard from each other again and again.
+/// Returns whether `me` may claim the shard. It must be the first candidate. Outside the home
+/// region, it must also see live cores in a majority of the zone's regions, including its own, so a
+/// partitioned region claims nothing. If both sides of a partition claimed, the conditional write
+/// would let only one win each time, but they would keep taking the shard from each other.
 #[must_use]
 pub fn may_claim(world: &World, shard: &ShardId, me: &NodeId, live: &LiveNodes) -> bool {
     let Some(zone) = world.zone(shard.zone) else { return false };
@@ -116,13 +116,13 @@ pub fn may_claim(world: &World, shard: &ShardId, me: &NodeId, live: &LiveNodes) 
         && (me.region == shard.home || regions_with_live_cores(zone, live) >= zone.majority())
 }
 
-/// Whether `me` sees enough of a zone to believe that an owner which it does not see is dead: some
-/// other node, and nodes in a majority of the zone's regions. A core that is the only node of its
-/// zone needs nobody.
+/// Returns whether `me` sees enough of a zone to conclude that an unreachable owner has failed. It
+/// must see at least one other node, and nodes in a majority of the zone's regions. This is always
+/// true for the only node of a zone.
 ///
-/// Edges count, too: that they answer shows that this core is not shut out. So after the loss of a
-/// region, or of all other cores of a region, those that are left judge at once.
-pub fn has_company<'a>(
+/// Edges count too, because reaching one shows that this core is not isolated. After the loss of a
+/// region, or of all other cores in a region, the survivors can therefore decide immediately.
+pub fn is_connected_to_zone<'a>(
     world: &World,
     zone: ZoneId,
     me: &NodeId,
@@ -139,9 +139,9 @@ pub fn has_company<'a>(
     !seen.is_empty() && seen.len() + own >= zone.majority()
 }
 
-/// The regions of the shard's zone in the order in which they should serve it: home, its successors
-/// as the file lists them, the rest nearest first. For a single-region shard only home, or, if home
-/// is failed over, all others.
+/// Returns the regions that may serve the shard in order of preference: the home region, its
+/// configured successors, and the rest of the zone, nearest first. For a single-region shard,
+/// returns only the home region, or all other regions if the home is failed over.
 #[must_use]
 pub fn region_order(world: &World, shard: &ShardId, live: &LiveNodes) -> Vec<RegionId> {
     let mut order = home_and_others(world, shard);
@@ -172,18 +172,19 @@ fn home_and_others(world: &World, shard: &ShardId) -> Vec<RegionId> {
     order
 }
 
-/// The owner of every shard for one view of the live cores, for callers that ask once a message.
+/// A precomputed table of every shard's owner for one view of the live cores, for callers that look
+/// up an owner for each message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Owners(HashMap<ShardId, NodeId>);
 
 impl Owners {
-    /// For all shards of the world.
+    /// Computes the [`owner`] of every shard in the world.
     #[must_use]
     pub fn compute(world: &World, live: &LiveNodes) -> Self {
         Self::by(world, live, |shard| region_order(world, shard, live))
     }
 
-    /// As [`whom_to_ask`], for all shards of the world.
+    /// Computes [`request_target`] for every shard in the world.
     #[must_use]
     pub fn to_ask(world: &World, live: &LiveNodes) -> Self {
         Self::by(world, live, |shard| home_and_others(world, shard))
@@ -198,7 +199,7 @@ impl Owners {
         Self(world.all_shards().into_iter().filter_map(owner).collect())
     }
 
-    /// As [`owner`].
+    /// Returns the core that the table assigns to `shard`.
     #[must_use]
     pub fn of(&self, shard: &ShardId) -> Option<&NodeId> {
         self.0.get(shard)
@@ -209,10 +210,10 @@ fn regions_with_live_cores(zone: &Zone, live: &LiveNodes) -> usize {
     zone.regions.iter().filter(|region| live.of_region(**region).next().is_some()).count()
 }
 
-/// One ring a region.
+/// One hash ring per region.
 struct Rings(BTreeMap<RegionId, HashRing<Point, StableBuildHasher>>);
 
-/// Of the cores of one region.
+/// Builds the hash ring for the cores of one region.
 fn ring<'a>(cores: impl Iterator<Item = &'a NodeId>) -> HashRing<Point, StableBuildHasher> {
     let mut ring = HashRing::with_hasher(StableBuildHasher);
     ring.batch_add(
@@ -263,7 +264,7 @@ impl Hash for Key<'_> {
     }
 }
 
-/// SHA-256, cut to 8 bytes.
+/// A platform-independent hasher: SHA-256 truncated to 8 bytes.
 struct StableBuildHasher;
 
 impl BuildHasher for StableBuildHasher {

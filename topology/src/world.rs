@@ -1,4 +1,4 @@
-//! The checked world and lookups in it.
+//! The validated [`World`] and its lookup functions.
 
 mod claim;
 mod conversation_ids;
@@ -22,157 +22,160 @@ pub use provider::{ClaimValues, IdentityProvider, Jwks, PublicClient};
 pub(crate) use tenancy::ReloadedTenants;
 pub use tenancy::{Tenancy, TenantMoved};
 
-/// A checked world: every reference in it resolves.
+/// A validated topology, in which every reference resolves.
 #[derive(Clone, Debug, PartialEq)]
 pub struct World {
-    /// What people call it.
+    /// Display name.
     pub name: String,
-    /// In file order.
+    /// The regions in file order.
     pub regions: Vec<Region>,
-    /// In file order.
+    /// The zones in file order.
     pub zones: Vec<Zone>,
-    /// In file order; the first is the one that tools use when none is named.
+    /// The tenants in file order. Tools use the first one by default.
     pub tenants: Vec<Tenant>,
-    /// The links whose delay or loss the file gives; the delay of the others follows from the
-    /// coordinates.
+    /// The links with a configured delay or loss. The delay of other links is estimated from the
+    /// regions' coordinates.
     pub links: Vec<Link>,
-    /// See [`World::take_tenants`].
+    /// The tenants from the latest reload. See [`World::take_tenants`].
     pub(crate) reloaded: ReloadedTenants,
 }
 
 /// One datacenter.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Region {
-    /// The number, in ids and certificates; never reused.
+    /// Numeric ID, used in conversation IDs and certificates. It is never reused.
     pub id: RegionId,
-    /// The name, which is also that of its folder.
+    /// Name of the region and of its data directory.
     pub name: String,
-    /// Degrees north.
+    /// Latitude in degrees north.
     pub lat: f64,
-    /// Degrees east.
+    /// Longitude in degrees east.
     pub lon: f64,
-    /// How many edges it starts with.
+    /// Initial number of edges.
     pub edges: u16,
-    /// How many cores it starts with.
+    /// Initial number of cores.
     pub cores: u16,
-    /// The successors of its multi-region conversations when it is lost, best first. Regions left
-    /// out come after, nearest first.
+    /// The regions that take over its multi-region conversations if it is lost, in order of
+    /// preference. Unlisted regions follow, nearest first.
     pub successors: Vec<RegionId>,
 }
 
-/// The regions in which the data of some tenants may rest.
+/// A data residency zone: the set of regions that may store the data of its tenants.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Zone {
-    /// Its number, in ids; never reused.
+    /// Numeric ID, used in conversation IDs. It is never reused.
     pub id: ZoneId,
-    /// What people call it.
+    /// Display name.
     pub name: String,
-    /// Where its data may rest, in file order.
+    /// The regions that may store the zone's data, in file order.
     pub regions: Vec<RegionId>,
-    /// Whether edges of other regions may carry its frames.
+    /// Whether edges outside the zone may relay its traffic.
     pub transit: Transit,
-    /// Shards per (home region, durability class) for conversations that are born from now on.
+    /// Number of shards per home region and durability class for newly created conversations.
     pub shards: u16,
-    /// How owners confirm their term.
+    /// The method by which shard owners confirm their ownership.
     pub fence: Fence,
-    /// When one of its regions is lost and this bounds what is missing of single-region shards, the
-    /// region is failed over without an operator.
+    /// Recovery point objective for automatic failover. A lost region is failed over automatically
+    /// if its single-region shards can lose at most this much data.
     pub max_rpo: Option<Duration>,
-    /// How long the shard logs keep rows that everyone has read.
+    /// Retention of shard log rows that every consumer has read.
     pub log_kept: Duration,
-    /// The regions over which derived ids (direct conversations, user streams) are spread, by
-    /// number, whatever their order in the file. Fixed when the zone first holds data: the same two users must find the same conversation for ever.
+    /// The regions over which derived IDs (direct conversations and user streams) are spread,
+    /// sorted by ID regardless of their order in the file. This must not change once the zone
+    /// stores data, because two users must always map to the same conversation.
     pub founding_regions: Vec<RegionId>,
-    /// The number of shards over which derived ids are spread. Fixed as above.
+    /// The number of shards over which derived IDs are spread. Like `founding_regions`, it must not
+    /// change.
     pub founding_shards: u16,
 }
 
 impl Zone {
-    /// Whether this durability can be kept here. Multi-region needs three regions, or the loss of
-    /// one leaves no quorum.
+    /// Returns whether the zone supports this durability class. Multi-region durability needs three
+    /// regions, so that a quorum remains after losing one.
     #[must_use]
     pub fn offers(&self, durability: Durability) -> bool {
         durability == Durability::Region || self.regions.len() >= 3
     }
 
-    /// How many regions are a majority of this zone's.
+    /// Returns the number of regions that form a majority of this zone.
     #[must_use]
     pub fn majority(&self) -> usize {
         self.regions.len() / 2 + 1
     }
 }
 
-/// Whether edges outside a zone may carry its frames in transit.
+/// Whether edges outside a zone may relay its traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Transit {
-    /// They may, and keep nothing.
+    /// Outside edges may relay the traffic but store none of it.
     Allow,
-    /// They may not: clients are sent to an edge inside.
+    /// Outside edges redirect clients to an edge inside the zone.
     Deny,
 }
 
-/// How an owner confirms, at every commit, that it still is the owner.
+/// The method by which an owner confirms at every commit that it still owns the shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Fence {
-    /// It reads the fence at quorum after every append. Trusts no clock.
+    /// The owner reads the fence at quorum after every append. This does not depend on clocks.
     Read,
-    /// It checks the timed lease of its process: one round trip less for each commit. Trusts that
-    /// no clock runs faster or slower than stated.
+    /// The owner checks its process's timed lease, which saves one round trip per commit. This
+    /// assumes that clock drift stays within the stated bound.
     Lease,
 }
 
-/// The owner of conversations.
+/// An isolated set of users and conversations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tenant {
-    /// Its name.
+    /// The tenant's name.
     pub id: TenantId,
-    /// Where its data may rest.
+    /// The zone that stores the tenant's data.
     pub zone: ZoneId,
-    /// The durability of its conversations unless one asks for another.
+    /// Default durability class of the tenant's conversations.
     pub durability: Durability,
-    /// Where its groups are born; none: in the region of their creator.
+    /// Home region of new groups. If `None`, a group's home is its creator's region.
     pub home: Option<RegionId>,
-    /// The issuer of its users' tokens; none: only the development key of a local mesh.
+    /// The issuers of its users' tokens. If empty, only the development key of a local mesh is
+    /// accepted.
     pub providers: Vec<IdentityProvider>,
-    /// Only users who have shown a token once can be added to a conversation.
+    /// Whether only users who have authenticated at least once can be added to a conversation.
     pub known_members_only: bool,
-    /// Whether its users may look for each other by name.
+    /// Whether users can search for each other by name.
     pub directory: bool,
-    /// What its users may ask of an edge.
+    /// The rate limits and quotas that edges enforce.
     pub limits: TenantLimits,
-    /// How long authors may edit a message, seconds; none: for ever.
+    /// Seconds during which an author can edit a message, or `None` for no limit.
     pub edit_window_s: Option<u32>,
 }
 
-/// What the file says of the link between two regions, both directions alike.
+/// The configured properties of the link between two regions. They apply in both directions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Link {
-    /// One end.
+    /// The region at one end.
     pub a: RegionId,
-    /// The other.
+    /// The region at the other end.
     pub b: RegionId,
-    /// One way, milliseconds.
+    /// One-way delay in milliseconds.
     pub delay_ms: f64,
-    /// Share of datagrams lost, 0 to below 1.
+    /// Fraction of datagrams lost, at least 0 and less than 1.
     pub loss: f64,
 }
 
 /// Whether an edge may serve a tenant's users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServeDecision {
-    /// It may.
+    /// The edge may serve them.
     Yes,
-    /// It may not; edges in these regions may, nearest first.
+    /// The edge must redirect them to another region.
     Refuse {
-        /// Never empty.
+        /// The regions whose edges may serve them, nearest first. Never empty.
         alternatives: Vec<RegionId>,
     },
 }
 
-/// The worlds that come with the program: name and text.
+/// The name and TOML text of each built-in world.
 pub const SHIPPED: [(&str, &str); 3] = [
     ("three-regions", include_str!("../worlds/three-regions.toml")),
     ("six-regions", include_str!("../worlds/six-regions.toml")),
@@ -180,83 +183,82 @@ pub const SHIPPED: [(&str, &str); 3] = [
 ];
 
 impl World {
-    /// Reads and checks a world file.
+    /// Parses and validates a world file.
     ///
     /// # Errors
-    /// Everything that is wrong with it, each with its line and the cure.
+    /// Returns all errors in the file, each with its line and a hint.
     pub fn parse(text: &str) -> Result<Self, ConfigErrors> {
         file::parse(text)
     }
 
-    /// Three regions, the world of `hearth up`.
+    /// Returns the three-region world that `hearth up` uses by default.
     #[must_use]
     pub fn default_world() -> Self {
-        Self::shipped(SHIPPED[0].0).expect("the first shipped world is shipped")
+        Self::shipped(SHIPPED[0].0).expect("the first built-in world exists")
     }
 
-    /// A world that comes with the program, by name.
+    /// Returns the built-in world with this name.
     #[must_use]
     pub fn shipped(name: &str) -> Option<Self> {
         let (_, text) = SHIPPED.iter().find(|(shipped, _)| *shipped == name)?;
-        Some(Self::parse(text).expect("a test reads every shipped world"))
+        Some(Self::parse(text).expect("the built-in worlds are validated by a test"))
     }
 
-    /// The region with this number.
+    /// Returns the region with this ID.
     #[must_use]
     pub fn region(&self, id: RegionId) -> Option<&Region> {
         self.regions.iter().find(|region| region.id == id)
     }
 
-    /// The region with this name.
+    /// Returns the region with this name.
     #[must_use]
     pub fn region_by_name(&self, name: &str) -> Option<&Region> {
         self.regions.iter().find(|region| region.name == name)
     }
 
-    /// The name of a region; its number when the world does not know it.
+    /// Returns the name of a region, or `r<id>` if the region is unknown.
     #[must_use]
     pub fn region_name(&self, id: RegionId) -> String {
         self.region(id).map_or_else(|| format!("r{}", id.0), |region| region.name.clone())
     }
 
-    /// The zone with this number.
+    /// Returns the zone with this ID.
     #[must_use]
     pub fn zone(&self, id: ZoneId) -> Option<&Zone> {
         self.zones.iter().find(|zone| zone.id == id)
     }
 
-    /// The zone with this name.
+    /// Returns the zone with this name.
     #[must_use]
     pub fn zone_by_name(&self, name: &str) -> Option<&Zone> {
         self.zones.iter().find(|zone| zone.name == name)
     }
 
-    /// The zones whose data may rest in a region, in file order.
+    /// Returns the zones that may store data in `region`, in file order.
     pub fn zones_of(&self, region: RegionId) -> impl Iterator<Item = &Zone> {
         self.zones.iter().filter(move |zone| zone.regions.contains(&region))
     }
 
-    /// The tenant with this name, as it was when the world was read first.
+    /// Returns the tenant with this name as it was first loaded, ignoring reloads.
     #[must_use]
     pub fn tenant(&self, id: &TenantId) -> Option<&Tenant> {
         self.tenants.iter().find(|tenant| tenant.id == *id)
     }
 
-    /// The zone of a tenant.
+    /// Returns the zone of a tenant.
     #[must_use]
     pub fn zone_of(&self, tenant: &TenantId) -> Option<&Zone> {
         self.zone(self.tenancy(tenant)?.zone)
     }
 
-    /// Every node that the world starts with: the cores, then the edges, of each region in file
-    /// order.
+    /// Returns the initial nodes of all regions in file order, with each region's cores before its
+    /// edges.
     #[must_use]
     pub fn nodes(&self) -> Vec<NodeId> {
         self.regions.iter().flat_map(Region::nodes).collect()
     }
 
-    /// Every shard there is: for each zone, each of its regions as home, each class that the zone
-    /// offers.
+    /// Returns all shards, for every zone, home region and durability class that the zone offers.
     #[must_use]
     pub fn all_shards(&self) -> Vec<ShardId> {
         self.zones
@@ -265,14 +267,14 @@ impl World {
             .collect()
     }
 
-    /// The shards whose home is this region.
+    /// Returns the shards that have this home region.
     #[must_use]
     pub fn shards_homed_in(&self, home: RegionId) -> Vec<ShardId> {
         self.zones_of(home).flat_map(|zone| zone.shards_homed_in(home)).collect()
     }
 
-    /// Whether a shard exists in this world: its zone, home, durability and number. Ids from
-    /// clients must be checked with this.
+    /// Returns whether the shard's zone, home region, durability class and number exist in this
+    /// world. IDs from clients must be validated with this function.
     #[must_use]
     pub fn has_shard(&self, shard: &ShardId) -> bool {
         self.zone(shard.zone).is_some_and(|zone| {
@@ -282,8 +284,8 @@ impl World {
         })
     }
 
-    /// Whether the edges of a region may serve users whose tenant lives in a zone. A region or zone
-    /// that the world does not know is refused with every region as an alternative.
+    /// Returns whether the edges of `region` may serve users of tenants in `zone`. An unknown zone
+    /// is rejected with every region as an alternative.
     #[must_use]
     pub fn edge_serves(&self, region: RegionId, zone: ZoneId) -> ServeDecision {
         match self.zone(zone) {
@@ -301,13 +303,13 @@ impl World {
 }
 
 impl Region {
-    /// The nodes it starts with: cores `1..`, then edges `1..`.
+    /// Returns the region's initial nodes: cores `1..`, then edges `1..`.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
         let named = |region: RegionId, role: NodeRole, count: u16| {
             (1..=count).map(move |n| NodeId {
                 region,
                 role,
-                name: NodeName::new(n.to_string()).expect("a number is a node name"),
+                name: NodeName::new(n.to_string()).expect("a number is a valid node name"),
             })
         };
         named(self.id, NodeRole::Core, self.cores).chain(named(self.id, NodeRole::Edge, self.edges))
@@ -315,7 +317,8 @@ impl Region {
 }
 
 impl Zone {
-    /// Shards that ids may name: those of today, and those of the founding.
+    /// Returns the number of shards that IDs may refer to, which is the larger of the current and
+    /// the founding count.
     fn shards_ever(&self) -> u16 {
         self.shards.max(self.founding_shards)
     }

@@ -1,15 +1,17 @@
-//! Relays the feed of a shard from another region to the edges of this one, so that one copy of a
-//! change crosses the ocean. From the owner, which this core watches as an edge does; to the edges,
-//! through a [feed](super) of its own.
+//! Relays the feed of a shard in another region to the edges of this region, so that each change
+//! crosses regions only once. This core watches conversations at the owner as an edge would, and
+//! forwards the changes through its own [feed](super).
 //!
-//! A relay sends what comes after the head and keeps nothing. An edge that lacks something asks the
-//! owner. When the owner's stream ends, those of the edges end, and they watch at the owner again.
+//! A relay forwards only changes after the current head and stores nothing. An edge requests
+//! missing changes from the owner directly. When the stream to the owner ends, the edges' streams
+//! end too, and the edges watch at the owner again.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use mesh::{Mesh, Receiver, Sender};
+use parking_lot::Mutex;
 use tasks::Tasks;
 use tokio::sync::mpsc;
 use wire::command::{Answer, Refusal};
@@ -18,16 +20,17 @@ use wire::{ConversationId, ErrorCode, NodeId, RegionId, ShardId};
 
 use super::Feed;
 use crate::input::TermHandle;
-use crate::input::{Ask, Input};
+use crate::input::{Input, OwnerRequest};
 use crate::limits::Limits;
 use crate::outbox::Outbox;
 
-/// Frames to the owner that wait. Full: the edges are not read.
+/// Maximum number of frames queued for the owner. When the queue is full, the relay stops reading
+/// from edges.
 const FRAMES_MAX: usize = 1_024;
-/// Frames handed to the transport at once.
+/// Maximum number of frames passed to the transport in one batch.
 const FRAMES_PER_FLUSH: usize = 256;
 
-/// The relays of this core, one for each shard and owner.
+/// The relays running on this core, one per shard and owner.
 pub(crate) struct Relays {
     mesh: Mesh,
     limits: Arc<Limits>,
@@ -40,10 +43,10 @@ impl Relays {
         Self { mesh, limits, tasks, running: Mutex::default() }
     }
 
-    /// The way into the relay of what this owner sends of a shard. It starts with the first edge
-    /// and ends with the last one.
+    /// Returns a handle to the relay for this shard and owner. The relay starts when the first edge
+    /// connects and stops when the last one disconnects.
     pub(crate) fn term(&self, shard: ShardId, owner: &NodeId) -> TermHandle {
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.running.lock();
         running.retain(|_, term| !term.inputs.is_closed());
         let start = || {
             let (inputs, edges) = mpsc::channel(self.limits.inputs_per_shard);
@@ -57,7 +60,8 @@ impl Relays {
     }
 }
 
-/// Runs until the owner's stream ends or no edge is left. Then the streams of the edges end, too.
+/// Runs the relay until the owner's stream ends or no edge is left. Returning closes the edges'
+/// streams.
 async fn run(
     mut relay: Relay,
     mesh: Mesh,
@@ -66,8 +70,9 @@ async fn run(
     mut edges: mpsc::Receiver<Input>,
 ) {
     let opened = mesh.open(&owner, purpose).await;
-    let opened = opened
-        .inspect_err(|error| tracing::debug!(%error, %owner, "cannot relay from a shard owner"));
+    let opened = opened.inspect_err(
+        |error| tracing::debug!(%error, %owner, "failed to open a relay stream to the shard owner"),
+    );
     let Ok(channel) = opened else { return };
     let (sender, receiver) = channel.split();
     let (frames, unsent) = mpsc::channel(FRAMES_PER_FLUSH);
@@ -86,25 +91,24 @@ async fn write(mut sender: Sender, mut unsent: mpsc::Receiver<Bytes>) {
     }
 }
 
-/// The state of one relay.
 struct Relay {
     feed: Feed,
     streams: usize,
     watched: HashMap<ConversationId, Watched>,
-    /// Watches without an answer.
+    /// Watch requests that await the owner's response, by request ID.
     asked: HashMap<u64, ConversationId>,
     rids: u64,
-    /// To the owner.
+    /// Frames queued for the owner.
     frames: VecDeque<ToOwner>,
 }
 
-/// A conversation that is watched at the owner.
+/// A conversation that the relay watches at the owner.
 struct Watched {
-    /// Number of the watch.
+    /// The request ID of the watch.
     rid: u64,
-    /// Everything after this change is sent on. None until the owner has answered.
+    /// All changes after this version are forwarded. `None` until the owner has responded.
     after_ver: Option<u64>,
-    /// Edges that wait for that answer, with the numbers of their watches.
+    /// The edges that are waiting for that response, with their request IDs.
     waiting: Vec<(Arc<Outbox>, u64)>,
 }
 
@@ -133,8 +137,8 @@ impl Relay {
                     room.send(frame.to_bytes());
                 }
                 input = edges.recv(), if self.frames.len() < FRAMES_MAX => {
-                    let Some(Input { from, ask, .. }) = input else { return };
-                    self.take(&from, ask);
+                    let Some(Input { from, request, .. }) = input else { return };
+                    self.take(&from, request);
                     if self.streams == 0 {
                         return;
                     }
@@ -145,7 +149,7 @@ impl Relay {
                         Ok(FromOwner::End(_)) => return,
                         Ok(frame) => self.relay(frame),
                         Err(error) => {
-                            tracing::warn!(%error, "malformed frame from a shard owner, ending its relay");
+                            tracing::warn!(%error, "malformed frame from the shard owner, stopping the relay");
                             return;
                         }
                     }
@@ -154,21 +158,21 @@ impl Relay {
         }
     }
 
-    /// From an edge.
-    fn take(&mut self, from: &Arc<Outbox>, ask: Ask) {
-        match ask {
-            Ask::Attach => {
+    /// Handles a request from an edge.
+    fn take(&mut self, from: &Arc<Outbox>, request: OwnerRequest) {
+        match request {
+            OwnerRequest::Attach => {
                 self.streams += 1;
                 self.feed.attach(from.clone());
             }
-            Ask::Detach => {
+            OwnerRequest::Detach => {
                 self.streams = self.streams.saturating_sub(1);
                 self.feed.detach(from);
                 let all: Vec<_> = self.watched.keys().copied().collect();
                 all.into_iter().for_each(|conversation| self.unwatch_unused(conversation));
             }
-            Ask::Watch { rid, conversation, .. } => self.watch(from, rid, conversation),
-            Ask::Unwatch { conversation } => {
+            OwnerRequest::Watch { rid, conversation, .. } => self.watch(from, rid, conversation),
+            OwnerRequest::Unwatch { conversation } => {
                 self.feed.unwatch(from, &conversation);
                 if let Some(watched) = self.watched.get_mut(&conversation) {
                     let is_over = |waiting: &mut (Arc<Outbox>, u64)| waiting.0.id() == from.id();
@@ -177,8 +181,11 @@ impl Relay {
                 }
                 self.unwatch_unused(conversation);
             }
-            // The gate lets none of them pass.
-            Ask::Command { .. } | Ask::Recover { .. } | Ask::Query { .. } | Ask::Signal { .. } => {}
+            // The gate rejects these on a feed stream.
+            OwnerRequest::Command { .. }
+            | OwnerRequest::Recover { .. }
+            | OwnerRequest::Query { .. }
+            | OwnerRequest::Signal { .. } => {}
         }
     }
 
@@ -195,7 +202,7 @@ impl Relay {
         }
     }
 
-    /// Ends the watch at the owner when no edge needs it.
+    /// Cancels the watch at the owner if no edge needs it any more.
     fn unwatch_unused(&mut self, conversation: ConversationId) {
         let Some(watched) = self.watched.get(&conversation) else { return };
         if watched.after_ver.is_some() && !self.feed.has_watches(&conversation) {
@@ -204,7 +211,7 @@ impl Relay {
         }
     }
 
-    /// From the owner.
+    /// Handles a frame from the owner.
     fn relay(&mut self, frame: FromOwner) {
         match frame {
             FromOwner::Feed { deliveries } => {
@@ -226,7 +233,7 @@ impl Relay {
                 let refusal = result.err().unwrap_or_else(elsewhere);
                 self.answered(rid, Err(refusal));
             }
-            // The edges ask the owner, and are told where it is.
+            // The edges fall back to the owner, which redirects them.
             FromOwner::Moved { rid: Some(rid), .. } => self.answered(rid, Err(elsewhere())),
             FromOwner::Moved { rid: None, conversation, .. }
             | FromOwner::Lagged { conversation } => {
@@ -234,14 +241,15 @@ impl Relay {
                 self.feed.lag_all(conversation);
             }
             FromOwner::Unsupported { .. } | FromOwner::Unknown(_) => {
-                tracing::debug!("ignoring a frame of a shard owner of another version");
+                tracing::debug!("ignoring a frame from a shard owner that runs another version");
             }
-            // Seen to by the caller.
+            // Handled by the caller.
             FromOwner::End(_) => {}
         }
     }
 
-    /// The owner sends everything after this change, or does not.
+    /// Handles the owner's response to a watch: the version after which it sends changes, or an
+    /// error.
     fn answered(&mut self, rid: u64, result: Result<u64, Refusal>) {
         let Some(conversation) = self.asked.remove(&rid) else { return };
         let Some(watched) = self.watched.get_mut(&conversation).filter(|it| it.rid == rid) else {
@@ -264,7 +272,8 @@ impl Relay {
     }
 }
 
-/// Tells an edge from where on it gets everything. Whatever else it wants to know, the owner says.
+/// Starts an edge's watch and replies with the version after which it receives all changes. The
+/// edge gets the other fields of the reply from the owner.
 fn begin(
     feed: &mut Feed,
     edge: &Arc<Outbox>,
@@ -288,7 +297,10 @@ fn watching(head_ver: u64) -> Answer {
 }
 
 fn elsewhere() -> Refusal {
-    Refusal::new(ErrorCode::HomeUnavailable, "the owner does not feed this conversation; ask it")
+    Refusal::new(
+        ErrorCode::HomeUnavailable,
+        "the relay cannot feed this conversation; watch it at the owner",
+    )
 }
 
 #[cfg(test)]
@@ -302,14 +314,21 @@ mod tests {
 
     fn attach(relay: &mut Relay) -> Arc<Outbox> {
         let edge = stream(&mut relay.feed, 1_000);
-        relay.take(&edge, Ask::Attach);
+        relay.take(&edge, OwnerRequest::Attach);
         edge
     }
 
     fn watch(relay: &mut Relay, edge: &Arc<Outbox>) {
         let (rid, conversation) = (7, conversation());
         let (after_ver, after_epoch, users) = (None, None, Vec::new());
-        let watch = Ask::Watch { rid, conversation, after_ver, users, after_epoch, relayed: false };
+        let watch = OwnerRequest::Watch {
+            rid,
+            conversation,
+            after_ver,
+            users,
+            after_epoch,
+            relayed: false,
+        };
         relay.take(edge, watch);
     }
 
@@ -323,35 +342,35 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_owner_is_asked_once_and_each_edge_gets_all_after_the_change_it_is_told() {
+    async fn edges_share_one_watch_at_the_owner_and_receive_all_later_changes() {
         let mut relay = relay();
         let (first, second, late) = (attach(&mut relay), attach(&mut relay), attach(&mut relay));
         watch(&mut relay, &first);
         watch(&mut relay, &second);
-        assert_eq!(relay.frames.len(), 1, "one watch for both");
+        assert_eq!(relay.frames.len(), 1, "both edges share one watch");
         answer(&mut relay, 1, 4);
         send(&mut relay, 5);
         watch(&mut relay, &late);
         send(&mut relay, 6);
-        assert_eq!(relay.frames.len(), 1, "and for whoever comes later");
+        assert_eq!(relay.frames.len(), 1, "a later edge shares the same watch");
         assert_eq!(delivered(&first).await, (vec![5, 6], vec![4], 0));
         assert_eq!(delivered(&second).await, (vec![5, 6], vec![4], 0));
         assert_eq!(delivered(&late).await, (vec![6], vec![5], 0));
     }
 
     #[tokio::test]
-    async fn the_owner_stops_when_no_edge_is_left_and_what_it_sent_before_begins_no_new_watch() {
+    async fn the_last_edge_cancels_the_watch_and_stale_changes_are_ignored_by_a_new_watch() {
         let mut relay = relay();
         let (first, second) = (attach(&mut relay), attach(&mut relay));
         watch(&mut relay, &first);
         answer(&mut relay, 1, 4);
-        relay.take(&first, Ask::Detach);
+        relay.take(&first, OwnerRequest::Detach);
         assert_eq!(
             relay.frames.pop_back(),
             Some(ToOwner::Unwatch { conversation: conversation() })
         );
         watch(&mut relay, &second);
-        // It was on its way before the owner heard of either.
+        // This change was in flight before the owner received the unwatch and the new watch.
         send(&mut relay, 5);
         answer(&mut relay, 2, 5);
         send(&mut relay, 6);
@@ -359,7 +378,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_relay_that_falls_behind_tells_every_edge() {
+    async fn a_lagging_relay_sends_lagged_to_every_edge() {
         let mut relay = relay();
         let (first, second) = (attach(&mut relay), attach(&mut relay));
         watch(&mut relay, &first);
@@ -370,6 +389,6 @@ mod tests {
         assert_eq!(delivered(&first).await, (vec![], vec![4], 1));
         assert_eq!(delivered(&second).await, (vec![], vec![4], 1));
         watch(&mut relay, &first);
-        assert_eq!(relay.frames.len(), 2, "it asks the owner again");
+        assert_eq!(relay.frames.len(), 2, "the relay sends a new watch to the owner");
     }
 }

@@ -1,5 +1,5 @@
-//! Replays the past of a watch from the projections: from the last change that the edge has up to
-//! the head at which the watch started. Goes at the pace at which the stream empties.
+//! Replays past changes for a watch from the projections, from the last change that the edge has up
+//! to the head at which the watch started. The stream's outbox provides backpressure.
 
 use std::sync::Arc;
 
@@ -13,46 +13,46 @@ use crate::outbox::Outbox;
 use consumer::Projected;
 use consumer::retry::retry_forever;
 
-/// Changes read at once.
+/// Number of changes per read.
 const PAGE: usize = 64;
 
-/// What to replay.
+/// The parameters of a replay.
 pub(crate) struct Replay {
     pub(crate) to: Arc<Outbox>,
     pub(crate) conversation: ConversationId,
     pub(crate) generation: u64,
-    /// Exclusive.
+    /// The start of the range, exclusive.
     pub(crate) after: After,
-    /// Inclusive; committed.
+    /// The end of the range, inclusive. This version is committed.
     pub(crate) up_to_ver: u64,
-    /// As it is at `up_to_ver` or a little later; goes with changes of members.
+    /// The conversation at `up_to_ver` or slightly later. It is attached to membership changes.
     pub(crate) view: Option<Box<View>>,
 }
 
-/// The last change that an edge has.
+/// The last change that an edge has received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct After {
     pub(crate) ver: u64,
-    /// Its epoch, if the edge knows it.
+    /// The epoch of that change, if the edge knows it.
     pub(crate) epoch: Option<Epoch>,
 }
 
 impl After {
-    /// Whether the edge may have a change that a later term went on without.
+    /// Returns whether the edge may have received a change that was lost when a later term started.
     pub(crate) fn may_be_lost(self, head_epoch: Epoch) -> bool {
         self.epoch.is_some_and(|epoch| epoch < head_epoch)
     }
 }
 
-/// A replay that has come to its end.
+/// The result of a replay.
 pub(crate) struct Done {
     pub(crate) conversation: ConversationId,
     pub(crate) generation: u64,
-    /// All of it was put into the outbox, in order.
+    /// Whether all changes were queued in the outbox, in order.
     pub(crate) complete: bool,
 }
 
-/// Replays once everything before `committed` is projected.
+/// Runs a replay once all slots before `committed` are projected.
 pub(crate) async fn run(
     store: Arc<dyn Store>,
     reading: Arc<Semaphore>,
@@ -65,8 +65,9 @@ pub(crate) async fn run(
     Done { conversation: replay.conversation, generation: replay.generation, complete }
 }
 
-/// The last `ver` that the edge shares with this log, if its last change is of this epoch: the last
-/// change of that epoch or an earlier one, not past what the edge has.
+/// Returns the last `ver` that the edge has in common with this log, given that the edge's last
+/// change is from `epoch`. This is the last change from that epoch or an earlier one, up to the
+/// edge's version.
 async fn shared(
     store: &Arc<dyn Store>,
     reading: &Semaphore,
@@ -89,7 +90,7 @@ async fn shared(
     Some(0)
 }
 
-/// None when the store is damaged.
+/// Reads a page of changes. Returns `None` if the store is corrupt.
 async fn changes(
     store: &Arc<dyn Store>,
     reading: &Semaphore,
@@ -102,12 +103,13 @@ async fn changes(
     let page = retry_forever(|| store.changes(replay.conversation, after_ver, limit)).await;
     drop(permit);
     page.inspect_err(
-        |error| tracing::warn!(%error, conversation = %replay.conversation, "cannot replay"),
+        |error| tracing::warn!(%error, conversation = %replay.conversation, "failed to read changes for a replay"),
     )
     .ok()
 }
 
-/// None when the store is damaged or has a hole.
+/// Queues the replayed changes in the outbox. Returns `None` if the store is corrupt or a change is
+/// missing.
 async fn deliver(store: &Arc<dyn Store>, reading: &Semaphore, replay: &Replay) -> Option<()> {
     let mut last = match replay.after.epoch {
         Some(epoch) => shared(store, reading, replay, epoch).await?,
@@ -119,7 +121,7 @@ async fn deliver(store: &Arc<dyn Store>, reading: &Semaphore, replay: &Replay) -
             tracing::error!(
                 conversation = %replay.conversation,
                 after = last,
-                "a hole in the projected changes, ending the watch"
+                "gap in the projected changes, ending the watch"
             );
             return None;
         }

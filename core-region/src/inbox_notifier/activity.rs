@@ -1,20 +1,22 @@
-//! Tells the members' own streams of those messages that [`conversation::inbox::activity`] names,
-//! so that an inbox is in the order of activity.
+//! Notifies members' user streams of the messages that [`conversation::inbox::activity`] selects,
+//! so that inboxes are sorted by activity.
 //!
-//! Nobody waits for the answers. A home that is down has a bounded number of notes waiting for it;
-//! then further ones to it are dropped, and its users' inboxes may be out of order until the next
-//! day's note. Those of other homes, and notes about members, go on.
+//! The responses are not awaited. Only a bounded number of notes can be outstanding for a home
+//! region that is down. Further notes to that region are dropped, and its users' inboxes may be out
+//! of order until the next day's note. Notes to other regions and membership notes are not
+//! affected.
 
 use std::collections::{BTreeMap, HashMap};
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use conversation::inbox::activity;
 use conversation::log::LogFrame;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use lru::LruCache;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wire::change::Event;
 use wire::command::{Actor, MeshCommand};
@@ -23,39 +25,41 @@ use wire::{ConversationId, ConversationKind, RegionId, Slot};
 use consumer::retry::retry_forever;
 use consumer::{ConsumerContext, ConsumerError};
 
-/// Conversations whose last message is remembered. Of others it is read.
-const SENT_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("not zero");
-/// Notes of one shard to the users at home in one region that have no answer. Full: see the module.
+/// Maximum number of conversations whose last message time is cached. For others it is read from
+/// the store.
+const SENT_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("the value is non-zero");
+/// Maximum number of notes from one shard to one home region that await a response. At the limit,
+/// notes wait for up to [`HOME_TIMEOUT`] and are then dropped.
 const OUTSTANDING_MAX: usize = 4_096;
-/// How long a note waits for others before it before the home counts as down.
+/// How long a note waits for a permit before the home region is considered down.
 const HOME_TIMEOUT: Duration = Duration::from_secs(5);
-/// Conversations of one frame whose members are read at once.
-const READS_AT_ONCE: usize = 16;
+/// Maximum number of conversations per frame whose members are read concurrently.
+const CONCURRENT_READS_MAX: usize = 16;
 
-/// What one frame says of a conversation's messages.
-struct Sent {
+/// Summary of one conversation's messages in a frame.
+struct LastMessage {
     conversation: ConversationId,
-    /// The last one.
+    /// The seq of the last message.
     seq: u64,
     ts_ms: u64,
-    is_told: IsTold,
+    should_notify: ShouldNotify,
 }
 
-enum IsTold {
+enum ShouldNotify {
     Yes,
     No,
-    /// It depends on the message before this one.
-    Perhaps {
+    /// The decision depends on the time of the message before this one.
+    DependsOnPrevious {
         seq: u64,
         ts_ms: u64,
     },
 }
 
-/// See the module.
+/// Produces the activity notes of one shard.
 pub(super) struct ActivityNotes {
-    /// When the last message of each conversation was ordered.
+    /// The timestamp of each conversation's last message.
     sent: LruCache<ConversationId, u64>,
-    homes: Arc<Homes>,
+    homes: Arc<RegionLimiters>,
 }
 
 impl Default for ActivityNotes {
@@ -65,7 +69,7 @@ impl Default for ActivityNotes {
 }
 
 impl ActivityNotes {
-    /// The notes about a frame's messages, to be driven to their end; none when there are none.
+    /// Returns a future that sends the notes for a frame's messages, or `None` if there are none.
     pub(super) fn about(
         &mut self,
         frame: &LogFrame,
@@ -79,60 +83,63 @@ impl ActivityNotes {
         Some(async move {
             let notes: Vec<_> =
                 sent.into_iter().map(|sent| note(&homes, &context, slot, sent)).collect();
-            stream::iter(notes).buffer_unordered(READS_AT_ONCE).try_collect::<()>().await
+            stream::iter(notes).buffer_unordered(CONCURRENT_READS_MAX).try_collect::<()>().await
         })
     }
 
-    fn sent_in(&mut self, frame: &LogFrame) -> Vec<Sent> {
-        let mut sent: BTreeMap<ConversationId, Sent> = BTreeMap::new();
+    fn sent_in(&mut self, frame: &LogFrame) -> Vec<LastMessage> {
+        let mut sent: BTreeMap<ConversationId, LastMessage> = BTreeMap::new();
         for change in &frame.changes {
             let Event::Message(message) = &change.event else { continue };
             let (conversation, seq, ts_ms) = (change.conversation, message.seq, change.ts_ms);
             if matches!(conversation.kind, ConversationKind::User | ConversationKind::Channel) {
                 continue;
             }
-            let is_told = match self.sent.put(conversation, ts_ms) {
-                _ if seq <= activity::FIRST_MESSAGES => IsTold::Yes,
-                Some(before_ms) if activity::is_told(&conversation, seq, ts_ms, before_ms) => {
-                    IsTold::Yes
+            let should_notify = match self.sent.put(conversation, ts_ms) {
+                _ if seq <= activity::FIRST_MESSAGES => ShouldNotify::Yes,
+                Some(before_ms)
+                    if activity::should_notify(&conversation, seq, ts_ms, before_ms) =>
+                {
+                    ShouldNotify::Yes
                 }
-                Some(_) => IsTold::No,
-                None => IsTold::Perhaps { seq, ts_ms },
+                Some(_) => ShouldNotify::No,
+                None => ShouldNotify::DependsOnPrevious { seq, ts_ms },
             };
-            let last = Sent { conversation, seq, ts_ms, is_told };
-            let before = sent.insert(conversation, last).map(|before| before.is_told);
-            if let Some(before @ (IsTold::Yes | IsTold::Perhaps { .. })) = before
+            let last = LastMessage { conversation, seq, ts_ms, should_notify };
+            let before = sent.insert(conversation, last).map(|before| before.should_notify);
+            if let Some(before @ (ShouldNotify::Yes | ShouldNotify::DependsOnPrevious { .. })) =
+                before
                 && let Some(last) = sent.get_mut(&conversation)
-                && matches!(last.is_told, IsTold::No)
+                && matches!(last.should_notify, ShouldNotify::No)
             {
-                last.is_told = before;
+                last.should_notify = before;
             }
         }
-        sent.into_values().filter(|sent| !matches!(sent.is_told, IsTold::No)).collect()
+        sent.into_values().filter(|sent| !matches!(sent.should_notify, ShouldNotify::No)).collect()
     }
 }
 
-/// Tells all members of a conversation's last message.
+/// Notifies all members of a conversation's last message.
 async fn note(
-    homes: &Homes,
+    homes: &RegionLimiters,
     context: &ConsumerContext,
     slot: Slot,
-    sent: Sent,
+    sent: LastMessage,
 ) -> Result<(), ConsumerError> {
-    let Sent { conversation, seq, ts_ms, is_told } = sent;
-    if let IsTold::Perhaps { seq, ts_ms } = is_told {
+    let LastMessage { conversation, seq, ts_ms, should_notify } = sent;
+    if let ShouldNotify::DependsOnPrevious { seq, ts_ms } = should_notify {
         let before_ms = sent_before(context, slot, conversation, seq).await?;
-        if !activity::is_told(&conversation, seq, ts_ms, before_ms) {
+        if !activity::should_notify(&conversation, seq, ts_ms, before_ms) {
             return Ok(());
         }
     }
-    // Who was added before the message must be told of it.
+    // Wait for the projection, so that members added before the message are included.
     context.projected(slot).await;
     let Some(rows) = retry_forever(|| context.store().conversation(conversation)).await? else {
         return Ok(());
     };
     let Some(facts) = rows.facts else { return Ok(()) };
-    let told = activity::told(conversation, seq, ts_ms);
+    let activity_note = activity::note_for(conversation, seq, ts_ms);
     for member in rows.members.into_iter().filter(|member| !member.gone) {
         let Some(stream) = context.user_stream(&facts.tenant, &member.user) else { continue };
         let Some(permit) = homes.enter(stream.shard.home).await else {
@@ -140,13 +147,13 @@ async fn note(
             continue;
         };
         let actor = Actor { tenant: facts.tenant.clone(), user: member.user, device: None };
-        let command = MeshCommand::NoteActive { conversations: vec![told.clone()] };
-        context.tell(stream, actor, command, permit);
+        let command = MeshCommand::NoteActive { conversations: vec![activity_note.clone()] };
+        context.send_and_forget(stream, actor, command, permit);
     }
     Ok(())
 }
 
-/// When the message before this one was ordered; 0 if it is not known.
+/// Returns the timestamp of the message before `seq`, or 0 if it is unknown.
 async fn sent_before(
     context: &ConsumerContext,
     slot: Slot,
@@ -163,20 +170,20 @@ async fn sent_before(
     Ok(found.first().map_or(0, |change| change.ts_ms))
 }
 
-/// What is outstanding to the users at home in each region.
+/// Limits the outstanding notes per home region.
 #[derive(Default)]
-struct Homes(Mutex<HashMap<RegionId, Arc<Home>>>);
+struct RegionLimiters(Mutex<HashMap<RegionId, Arc<RegionLimiter>>>);
 
-struct Home {
+struct RegionLimiter {
     room: Arc<Semaphore>,
     is_down: AtomicBool,
 }
 
-impl Homes {
-    /// Waits for room for one more note; none when the home takes none.
+impl RegionLimiters {
+    /// Acquires a permit for one more note. Returns `None` if the region is considered down.
     async fn enter(&self, region: RegionId) -> Option<OwnedSemaphorePermit> {
         let home = {
-            let mut homes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut homes = self.0.lock();
             homes.entry(region).or_default().clone()
         };
         let room = home.room.clone();
@@ -193,7 +200,7 @@ impl Homes {
     }
 }
 
-impl Default for Home {
+impl Default for RegionLimiter {
     fn default() -> Self {
         Self { room: Arc::new(Semaphore::new(OUTSTANDING_MAX)), is_down: AtomicBool::new(false) }
     }

@@ -1,21 +1,22 @@
-//! Spaces the notes of large changes of members. A thousand notes at once would take a core from
-//! its messages for a tenth of a second. While the core commits messages, notes go slower still.
+//! Rate limiter for the notes of large membership changes. Sending a thousand notes in a burst
+//! would keep a core from processing messages for about 100 ms. The rate is lower still while the
+//! core is committing messages.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep_until};
 
-/// Between two notes: 2,500 a second.
+/// Interval between two notes (2,500 per second).
 const GAP: Duration = Duration::from_micros(400);
-/// The same beside messages: 500 a second.
+/// Interval between two notes while messages are being committed (500 per second).
 const GAP_BESIDE_MESSAGES: Duration = Duration::from_millis(2);
-/// So long after a message, the next one is expected.
+/// How long the lower rate applies after a message.
 const QUIET: Duration = Duration::from_millis(200);
-/// A timer is up to so late. That much idle time is saved up.
+/// Maximum expected timer delay. Up to this much idle time is credited to later notes.
 const SLACK: Duration = Duration::from_millis(2);
 
-/// One for all shards of a core.
+/// The rate limiter, shared by all shards of a core.
 #[derive(Default)]
 pub(super) struct Pace(Mutex<Last>);
 
@@ -26,13 +27,14 @@ struct Last {
 }
 
 impl Pace {
-    /// The core has committed a message.
+    /// Records that the core committed a message.
     pub(super) fn note_message(&self) {
         self.last().message = Some(Instant::now());
     }
 
-    /// Waits until one more note may leave. Frames that ask one note at a time take turns. A
-    /// hurried frame does not slow down for messages.
+    /// Waits until one more note may be sent. Frames that request one note at a time are served
+    /// round-robin. With `is_hurried`, the higher rate applies even while messages are being
+    /// committed.
     pub(super) async fn turn(&self, is_hurried: bool) {
         let now = Instant::now();
         let slot = self.slot(now, is_hurried);
@@ -51,7 +53,7 @@ impl Pace {
     }
 
     fn last(&self) -> MutexGuard<'_, Last> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -60,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notes_go_slower_beside_messages_and_idle_time_is_not_saved_up() {
+    fn notes_slow_down_during_messages_and_idle_time_does_not_accumulate() {
         let (pace, now) = (Pace::default(), Instant::now());
         let end = |notes, now| (0..notes).map(|_| pace.slot(now, false)).max().unwrap();
         assert_eq!(end(101, now), now + GAP * 100);

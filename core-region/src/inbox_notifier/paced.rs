@@ -1,7 +1,9 @@
-//! The frames of one shard whose notes leave at the core's [pace](super::pace).
+//! Tracks the frames of one shard whose notes are sent through the core's [rate
+//! limiter](super::pace).
 //!
-//! The consumer's cursor stands before the oldest of them, and only so many frames may be open behind
-//! it. So these frames hurry before other conversations' notes would have to wait for them.
+//! The consumer's cursor stays before the oldest such frame, and only a limited number of later
+//! frames can be open. These frames therefore switch to the higher rate before they would block the
+//! notes of other conversations.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,15 +18,17 @@ use wire::ConversationId;
 use wire::change::Event;
 
 use super::pace::Pace;
-use super::{Note, ask};
+use super::{Note, request};
 use consumer::ConsumerContext;
 
-/// Paced notes without an answer, sent or not. Full: all hurry, and later frames wait.
+/// Maximum number of rate-limited notes without a response, whether sent or not. At the limit, all
+/// frames switch to the higher rate and later frames wait.
 const NOTES_MAX: usize = 16_384;
-/// A frame hurries when so many are open behind it: half of the default `consumer_frames_open`.
+/// A frame switches to the higher rate when this many later frames are open. This is half the
+/// default of `consumer_frames_open`.
 const BEHIND_MAX: usize = 128;
 
-/// See the module.
+/// The frames of one shard that still have rate-limited notes to send.
 pub(super) struct PacedFrames {
     pace: Arc<Pace>,
     room: Arc<Semaphore>,
@@ -32,9 +36,9 @@ pub(super) struct PacedFrames {
 }
 
 struct Paced {
-    /// Those whose members change.
+    /// The conversations whose membership changes in this frame.
     conversations: Vec<ConversationId>,
-    /// Cancelled when all its notes have left.
+    /// Cancelled when all notes of the frame have been sent.
     all_left: CancellationToken,
     is_hurried: Arc<AtomicBool>,
     behind: usize,
@@ -45,7 +49,8 @@ impl PacedFrames {
         Self { pace, room: Arc::new(Semaphore::new(NOTES_MAX)), frames: Vec::new() }
     }
 
-    /// Waits for room. The future that it returns sends the notes, and ends when all are answered.
+    /// Waits for capacity, then returns a future that sends the notes and resolves when all have a
+    /// response.
     pub(super) async fn send(
         &mut self,
         frame: &LogFrame,
@@ -56,7 +61,7 @@ impl PacedFrames {
         if self.room.available_permits() < permits {
             self.frames.iter().for_each(|paced| paced.is_hurried.store(true, Ordering::Relaxed));
         }
-        // Never closed.
+        // The semaphore is never closed.
         let room = self.room.clone().acquire_many_owned(permits as u32).await;
         let changed = frame.changes.iter().filter(|change| change.event.changes_membership());
         let conversations = changed.map(|change| change.conversation).collect();
@@ -71,7 +76,7 @@ impl PacedFrames {
         let (pace, context) = (self.pace.clone(), context.clone());
         async move {
             let mut answers = FuturesUnordered::new();
-            // Later notes about members may pass these: `at_ver` orders them.
+            // Later membership notes may overtake these. The recipient orders them by `at_ver`.
             for note in notes {
                 let mut turn = pin!(pace.turn(is_hurried.load(Ordering::Relaxed)));
                 loop {
@@ -81,7 +86,7 @@ impl PacedFrames {
                         () = &mut turn => break,
                     }
                 }
-                answers.push(ask(&context, note));
+                answers.push(request(&context, note));
             }
             drop(unsent);
             answers.collect::<()>().await;
@@ -89,14 +94,14 @@ impl PacedFrames {
         }
     }
 
-    /// Tells the pace when a frame has messages.
+    /// Notifies the rate limiter if the frame contains messages.
     pub(super) fn note_messages(&self, frame: &LogFrame) {
         if frame.changes.iter().any(|change| matches!(change.event, Event::Message(_))) {
             self.pace.note_message();
         }
     }
 
-    /// One more frame is open behind them.
+    /// Records that one more frame is open after the rate-limited frames.
     pub(super) fn note_open(&mut self) {
         self.frames.retain(|paced| !paced.all_left.is_cancelled());
         for paced in &mut self.frames {
@@ -105,7 +110,7 @@ impl PacedFrames {
         }
     }
 
-    /// Ends when the notes about the members of this frame's conversations have left.
+    /// Resolves when the membership notes for this frame's conversations have been sent.
     pub(super) fn left(&self, frame: &LogFrame) -> impl Future<Output: Send> + Send + use<> {
         let is_here = |id: &_| frame.changes.iter().any(|change| change.conversation == *id);
         let paced = self.frames.iter().filter(|paced| paced.conversations.iter().any(is_here));

@@ -1,5 +1,6 @@
-//! The control channel: what nodes say to each other that concerns no conversation. An owner that
-//! gives a shard up tells its successor here, which claims at once instead of waiting for gossip.
+//! The control channel, for node-to-node requests that do not concern a conversation. An owner that
+//! releases a shard notifies its successor here, so that the successor claims it without waiting
+//! for gossip.
 
 use std::sync::Arc;
 
@@ -26,7 +27,7 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
             Ok(NodeRequest::Unknown(unknown)) if unknown.is_skippable() => continue,
             Ok(NodeRequest::Unknown(unknown)) => NodeReply::Unsupported { kind: unknown.kind },
             Err(error) => {
-                tracing::warn!(%error, "malformed frame, closing a control channel");
+                tracing::warn!(%error, "malformed frame, closing the control channel");
                 return;
             }
         };
@@ -39,16 +40,20 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
 fn handover(intake: &Intake, peer: &NodeId, shard: ShardId) -> Result<(), Refusal> {
     let in_zone =
         intake.world.zone(shard.zone).is_some_and(|zone| zone.regions.contains(&peer.region));
-    let refused =
-        || Refusal::new(ErrorCode::Forbidden, "not yours to hand over, or not mine to serve");
+    let refused = || {
+        Refusal::new(
+            ErrorCode::Forbidden,
+            "the peer may not hand over this shard, or this core cannot serve it",
+        )
+    };
     if peer.role != NodeRole::Core || !in_zone {
         return Err(refused());
     }
     if *intake.draining.borrow() {
-        return Err(Refusal::new(ErrorCode::Draining, "this core gives its own shards away"));
+        return Err(Refusal::new(ErrorCode::Draining, "this core is draining"));
     }
     let handoff = intake.handoffs.get(&shard).ok_or_else(refused)?;
-    // Full: a handoff waits already.
+    // If the queue is full, a handover is already pending.
     let _ = handoff.try_send(peer.clone());
     Ok(())
 }

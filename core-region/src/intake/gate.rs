@@ -1,6 +1,6 @@
-//! Who may ask what of a shard: the peer's certificate says which role and region speaks, the world
-//! says what they may ask. Pure; every frame of every stream passes here before the owner task sees
-//! it.
+//! Authorizes requests to a shard. The peer's certificate determines its role and region, and the
+//! topology determines what these may request. The checks are pure functions, and every frame of
+//! every stream passes them before it reaches the owner task.
 
 use topology::World;
 use topology::world::ServeDecision;
@@ -10,8 +10,8 @@ use wire::stream::ToOwner;
 use wire::version::Features;
 use wire::{ConversationId, ConversationKind, ErrorCode, NodeId, NodeRole, ShardId};
 
-/// Whether this peer may open a stream of the shard: its region must be in the zone or, for an
-/// edge, be allowed to carry the zone's frames in transit.
+/// Returns whether the peer may open a stream to the shard. Its region must be in the zone or, for
+/// an edge, be allowed to carry the zone's frames in transit.
 #[must_use]
 pub(crate) fn may_open(world: &World, shard: &ShardId, peer: &NodeId) -> bool {
     match peer.role {
@@ -22,9 +22,10 @@ pub(crate) fn may_open(world: &World, shard: &ShardId, peer: &NodeId) -> bool {
     }
 }
 
-/// Whether this node may pass a shard's feed on to the peer: the owner to a core that relays it, and
-/// that core to the edges of its region. The region must be allowed to hold the zone's frames, or to
-/// carry them in transit: a relay keeps none.
+/// Returns whether this node may forward a shard's feed to the peer: from the owner to a relaying
+/// core, or from that core to the edges of its region. The peer's region must be allowed to store
+/// the zone's frames or to carry them in transit, which is sufficient because a relay stores
+/// nothing.
 #[must_use]
 pub(crate) fn may_feed(
     world: &World,
@@ -40,10 +41,10 @@ pub(crate) fn may_feed(
     is_next && world.edge_serves(peer.region, shard.zone) == ServeDecision::Yes
 }
 
-/// Whether a peer may say this on the stream of a feed: it gets what comes, and learns nothing else.
+/// Checks a frame on a feed stream, where a peer may only subscribe to future changes.
 ///
 /// # Errors
-/// The refusal that the caller gets.
+/// Returns the error to send to the peer.
 pub(crate) fn check_feed(world: &World, shard: &ShardId, frame: &ToOwner) -> Result<(), Refusal> {
     match frame {
         ToOwner::Watch { conversation, after_ver: None, users, .. } if users.is_empty() => {
@@ -53,37 +54,37 @@ pub(crate) fn check_feed(world: &World, shard: &ShardId, frame: &ToOwner) -> Res
         | ToOwner::Query { .. }
         | ToOwner::Watch { .. }
         | ToOwner::Signal { .. } => {
-            Err(refuse(ErrorCode::Forbidden, "the stream of a feed is for what comes"))
+            Err(refuse(ErrorCode::Forbidden, "a feed stream only supports watching future changes"))
         }
         ToOwner::Unwatch { .. } | ToOwner::Unsupported { .. } | ToOwner::Unknown(_) => Ok(()),
     }
 }
 
-/// Whether this node has the feature that the frame needs.
+/// Checks that this node supports the feature that the frame requires.
 ///
 /// # Errors
-/// The refusal that the caller gets: that of a kind which this node does not know.
+/// Returns the error to send to the peer, with the same code as for an unknown frame kind.
 pub(crate) fn is_known(features: &Features, frame: &ToOwner) -> Result<(), Refusal> {
     match features.missing(frame.needs()) {
         None => Ok(()),
         Some(feature) => {
-            let message = format!("this node does not know the feature \"{feature}\"");
+            let message = format!("this node does not support the feature \"{feature}\"");
             Err(Refusal::new(ErrorCode::UnknownType, message))
         }
     }
 }
 
-/// Whether this peer may ask this on its stream of the shard.
+/// Checks that the peer may send this request on its stream to the shard.
 ///
 /// # Errors
-/// The refusal that the caller gets.
+/// Returns the error to send to the peer.
 pub(crate) fn check(
     world: &World,
     shard: &ShardId,
     peer: &NodeId,
     frame: &ToOwner,
 ) -> Result<(), Refusal> {
-    // Tables hold secrets, and an edge may stand outside the zone.
+    // Tables contain secrets, and an edge may be outside the zone.
     if let ToOwner::Query { conversation, .. } | ToOwner::Watch { conversation, .. } = frame
         && conversation.kind == ConversationKind::Registry
     {
@@ -105,7 +106,10 @@ pub(crate) fn check(
                             MeshCommand::Move { .. } | MeshCommand::AcceptTransfer { .. }
                         )
                     {
-                        return Err(refuse(ErrorCode::Forbidden, "a worker moves no conversation"));
+                        return Err(refuse(
+                            ErrorCode::Forbidden,
+                            "a worker may not move conversations",
+                        ));
                     }
                     mesh_names(world, shard, conversation, actor, command)
                 }
@@ -121,20 +125,21 @@ pub(crate) fn check(
         }
         ToOwner::Watch { conversation, .. } => {
             belongs(world, shard, conversation)?;
-            edges_only(peer.role, "only an edge may ask this")
+            edges_only(peer.role, "only an edge may watch a conversation")
         }
         ToOwner::Signal { actor, conversation, .. } => {
             belongs(world, shard, conversation)?;
-            edges_only(peer.role, "only an edge may say this")?;
+            edges_only(peer.role, "only an edge may send signals")?;
             tenant_lives_here(world, shard, actor)
         }
         ToOwner::Unwatch { .. } | ToOwner::Unsupported { .. } | ToOwner::Unknown(_) => Ok(()),
     }
 }
 
-/// A newer node asks for what this one cannot do. The stream lives on for everybody else.
+/// Returns the error for a request from a newer node that this version does not support. The stream
+/// stays open for other requests.
 fn unknown_type(what: &str, unknown: &Unknown) -> Refusal {
-    let message = format!("this node does not know {what} of kind {}", unknown.kind);
+    let message = format!("this node does not support {what} of kind {}", unknown.kind);
     Refusal::new(ErrorCode::UnknownType, message)
 }
 
@@ -149,19 +154,19 @@ fn may_query(
     match (query, actor) {
         (Query::Unknown(unknown), _) => return Err(unknown_type("a query", unknown)),
         (Query::Inbox { .. } | Query::Recent { .. } | Query::ConversationCount, None) => {
-            return Err(refuse(ErrorCode::BadRequest, "an inbox is read by its user only"));
+            return Err(refuse(ErrorCode::BadRequest, "an inbox can only be read by its user"));
         }
         (Query::Inbox { .. } | Query::Recent { .. } | Query::ConversationCount, Some(_))
             if !own =>
         {
-            return Err(refuse(ErrorCode::BadRequest, "an inbox is asked of a user's own stream"));
+            return Err(refuse(ErrorCode::BadRequest, "an inbox query must target a user stream"));
         }
-        // It belongs to no tenant.
+        // The zone's table belongs to no tenant.
         (Query::Entries { .. }, _) if world.zone_table_id(shard.zone) == Some(*conversation) => {
             return Ok(());
         }
         (Query::Receipts { .. }, None) => {
-            return Err(refuse(ErrorCode::BadRequest, "receipts are read by members only"));
+            return Err(refuse(ErrorCode::BadRequest, "receipts can only be read by members"));
         }
         (
             Query::Inbox { .. }
@@ -176,7 +181,10 @@ fn may_query(
             _,
         ) => {}
         (Query::Person { .. } | Query::People { .. }, None) => {
-            return Err(refuse(ErrorCode::BadRequest, "a profile is read in a user's name"));
+            return Err(refuse(
+                ErrorCode::BadRequest,
+                "a profile can only be read on behalf of a user",
+            ));
         }
         (Query::Person { user }, Some(actor)) => {
             tenant_lives_here(world, shard, actor)?;
@@ -201,8 +209,9 @@ fn refuse(code: ErrorCode, message: &str) -> Refusal {
     Refusal::new(code, message)
 }
 
-/// A conversation may be in any shard of its zone and durability class; its owner says so if it is
-/// in another. A user's own stream never moves.
+/// Checks that the conversation can be in this shard. A conversation can be in any shard with its
+/// zone and durability, and the owner redirects requests if it is in another one. User streams
+/// never move.
 fn belongs(world: &World, shard: &ShardId, conversation: &ConversationId) -> Result<(), Refusal> {
     let born = conversation.shard;
     let at_home = born == *shard;
@@ -226,11 +235,12 @@ fn edges_only(role: NodeRole, otherwise: &str) -> Result<(), Refusal> {
 fn no_edges(role: NodeRole) -> Result<(), Refusal> {
     match role {
         NodeRole::Core | NodeRole::Worker => Ok(()),
-        NodeRole::Edge => Err(refuse(ErrorCode::Forbidden, "an edge may not ask this")),
+        NodeRole::Edge => Err(refuse(ErrorCode::Forbidden, "an edge may not send this request")),
     }
 }
 
-/// A tenant of another zone is told the same as of a conversation that does not exist.
+/// Checks that the actor's tenant is in the shard's zone. A tenant of another zone gets the same
+/// error as for a conversation that does not exist.
 fn tenant_lives_here(world: &World, shard: &ShardId, actor: &Actor) -> Result<(), Refusal> {
     match world.tenancy(&actor.tenant) {
         Some(tenant) if tenant.zone == shard.zone => Ok(()),
@@ -238,7 +248,8 @@ fn tenant_lives_here(world: &World, shard: &ShardId, actor: &Actor) -> Result<()
     }
 }
 
-/// Derived ids must be the ones that the command's users give.
+/// Checks that a user command applies to this conversation. A derived conversation ID must match
+/// the users in the command.
 fn user_names(
     world: &World,
     id: &ConversationId,
@@ -271,7 +282,8 @@ fn user_names(
     })
 }
 
-/// As [`user_names`]. Moves are asked for by nodes, in no user's name.
+/// Like [`user_names`], but for mesh commands. Moves are requested by nodes, not on behalf of a
+/// user.
 fn mesh_names(
     world: &World,
     shard: &ShardId,
@@ -317,7 +329,7 @@ fn allows(allowed: bool) -> Result<(), Refusal> {
     if allowed {
         Ok(())
     } else {
-        Err(refuse(ErrorCode::BadRequest, "not a conversation that allows this"))
+        Err(refuse(ErrorCode::BadRequest, "this conversation does not support the request"))
     }
 }
 
@@ -403,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_outside_of_a_zone_gets_its_frames_in_transit_only_or_not_at_all() {
+    fn peers_outside_a_zone_get_its_frames_in_transit_only_or_not_at_all() {
         for (zone, peer, allowed) in [
             (1, "r1/edge/1", true),
             (1, "r2/edge/1", false),
@@ -422,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn a_feed_goes_to_relays_and_from_them_to_their_edges_where_the_zone_lets_its_frames_go() {
+    fn a_feed_flows_through_relays_to_their_edges_only_where_the_zone_allows() {
         let owner = node("r1/core/1");
         for (zone, here, peer, allowed) in [
             (2, "r1/core/1", "r2/core/1", true),
@@ -439,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn a_feed_tells_what_comes_and_neither_the_past_nor_who_is_a_member() {
+    fn a_feed_stream_reveals_neither_history_nor_membership() {
         let watch = |after_ver, users: &[&str]| ToOwner::Watch {
             rid: 1,
             conversation: group(shard(1)),
@@ -462,16 +474,16 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_asks_only_for_what_may_have_moved_to_its_shard_and_for_no_tenant_of_another_zone() {
+    fn a_stream_accepts_only_conversations_and_tenants_that_can_be_in_its_shard() {
         let ours = group(shard(1));
         assert_eq!(code("r1/edge/1", &command("closed", ours, draft())), None);
         assert_eq!(code("r1/edge/1", &command("both", ours, draft())), Some(ErrorCode::NotFound));
         assert_eq!(code("r1/edge/1", &command("nobody", ours, draft())), Some(ErrorCode::NotFound));
         let no_shard = group(ShardId { n: 999, ..shard(1) });
         let elsewhere = group(shard(3));
-        for stranger in [no_shard, elsewhere] {
+        for wrong_shard in [no_shard, elsewhere] {
             assert_eq!(
-                code("r1/edge/1", &command("closed", stranger, draft())),
+                code("r1/edge/1", &command("closed", wrong_shard, draft())),
                 Some(ErrorCode::NotFound)
             );
         }
@@ -479,19 +491,19 @@ mod tests {
         assert_eq!(
             code("r1/edge/1", &command("closed", moved, draft())),
             None,
-            "its owner says whether it is there"
+            "the owner decides whether the conversation is in this shard"
         );
         let stream = ConversationId { kind: ConversationKind::User, ..moved };
         let watch = ToOwner::watch_from_now(1, stream);
         assert_eq!(
             code("r1/edge/1", &watch),
             Some(ErrorCode::NotFound),
-            "a user's own stream never moves"
+            "a user stream never moves"
         );
     }
 
     #[test]
-    fn only_cores_move_conversations_and_only_into_shards_that_there_are() {
+    fn only_cores_move_conversations_and_only_into_existing_shards() {
         let ours = group(shard(1));
         let to = |n| command("closed", ours, MeshCommand::Move { to: ShardId { n, ..shard(1) } });
         assert_eq!(code("r1/core/1", &to(1)), None);
@@ -506,7 +518,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_withholds_moves_knows_no_order_to_move() {
+    fn a_node_that_withholds_the_moves_feature_rejects_move_commands() {
         let ours = group(shard(1));
         let order = command("closed", ours, MeshCommand::Move { to: shard(1) });
         let older = Features::all_except(&[Feature::Moves]);
@@ -519,7 +531,7 @@ mod tests {
     }
 
     #[test]
-    fn cores_send_notes_to_the_user_they_name_and_nothing_else() {
+    fn cores_may_only_send_notes_to_the_stream_of_the_named_user() {
         let world = world();
         let own = world.user_stream_id(&actor("closed").tenant, &actor("closed").user).unwrap();
         let at_home = |peer: &str, frame: &ToOwner| {
@@ -546,7 +558,7 @@ mod tests {
     }
 
     #[test]
-    fn no_edge_reads_a_table_and_no_write_goes_to_another_than_it_names() {
+    fn edges_cannot_read_tables_and_writes_must_target_the_named_table() {
         let world = world();
         let table = world.table_id(&actor("closed").tenant, "hooks").unwrap();
         let allows =
@@ -571,7 +583,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_user_says_of_themself_goes_to_their_own_stream_and_to_those_it_concerns() {
+    fn profile_changes_and_blocks_must_target_the_matching_conversation() {
         let world = world();
         let (ann, bob) = (actor("closed"), UserId::new("bob").unwrap());
         let own = world.user_stream_id(&ann.tenant, &ann.user).unwrap();

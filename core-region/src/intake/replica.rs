@@ -1,4 +1,5 @@
-//! A channel on which an edge asks what this region has of conversations that others serve.
+//! The replica channel, on which an edge reads this region's copy of conversations that are served
+//! in other regions.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use wire::{ConversationId, ErrorCode, NodeId};
 use super::{Intake, gate, stream};
 use crate::outbox::Outcome;
 
-/// Serves the channel until the edge closes it, one answer after the other.
+/// Serves the channel until the edge closes it, one request at a time.
 pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
     let (mut sender, mut receiver) = channel.split();
     let stopping = intake.tasks.stopping();
@@ -26,7 +27,7 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
                 FromOwner::Unsupported { kind: unknown.kind }.to_bytes()
             }
             Err(error) => {
-                tracing::warn!(%error, "malformed frame, closing the channel of a replica");
+                tracing::warn!(%error, "malformed frame, closing the replica channel");
                 return;
             }
         };
@@ -36,7 +37,8 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
     }
 }
 
-/// Refuses what an owner would refuse this peer, and what may not rest in this region.
+/// Serves one read. Applies the same authorization as an owner, and also rejects zones whose data
+/// this region may not store.
 async fn read(
     intake: &Intake,
     peer: &NodeId,
@@ -46,7 +48,7 @@ async fn read(
 ) -> Outcome {
     let shard = conversation.shard;
     if ![peer, intake.mesh.node()].iter().all(|node| gate::may_open(&intake.world, &shard, node)) {
-        let message = "one of the two nodes may not carry this zone";
+        let message = "this node or the peer may not carry this zone's data";
         return Err(Refusal::new(ErrorCode::ResidencyDenied, message));
     }
     let (actor, asked) = (Some(reader.clone()), query.clone());

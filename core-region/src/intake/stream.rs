@@ -1,5 +1,5 @@
-//! One shard stream, from its first frame, which names the shard, to its last, which ends the term
-//! or the peer. One term serves a stream, in order.
+//! Serves one shard stream, from the first frame, which names the shard, until the term ends or the
+//! peer disconnects. A stream is served in order by a single term.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,34 +17,40 @@ use wire::version::{self, Feature};
 use wire::{ConversationId, ErrorCode, NodeId, ShardId};
 
 use super::{Intake, gate};
-use crate::input::{Ask, Input};
-use crate::outbox::{Out, Outbox};
+use crate::input::{Input, OwnerRequest};
+use crate::outbox::{Outbox, Outgoing};
 
-/// A feed frame is closed when it holds this many bytes of deliveries; one delivery always fits.
+/// Maximum bytes of deliveries in one feed frame. A single delivery always fits.
 const FEED_FRAME_BYTES: usize = 128 * 1024;
-/// How long the last frames of a stream may take to leave.
+/// Timeout for sending the last frames of a stream.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a stream carries.
-pub(super) enum Carried {
-    /// Everything that is asked of the owner of a shard, and what it sends.
+/// The kind of traffic on a stream.
+pub(super) enum StreamKind {
+    /// All requests to the owner of a shard, with its replies and its feed.
     All(ShardId),
-    /// What this owner sends, alone: it, or its relay in another region.
+    /// Only the feed of this owner, sent by the owner itself or by its relay in another region.
     Feed { shard: ShardId, owner: NodeId },
 }
 
-/// Serves the stream to its end.
-pub(super) async fn run(intake: Arc<Intake>, carried: Carried, peer: NodeId, channel: Channel) {
+/// Serves the stream until it ends.
+pub(super) async fn run(
+    intake: Arc<Intake>,
+    stream_kind: StreamKind,
+    peer: NodeId,
+    channel: Channel,
+) {
     let limits = &intake.limits;
     let (sender, receiver) = channel.split();
     let outbox =
         Arc::new(Outbox::new(peer, limits.outstanding_per_stream, limits.feed_bytes_per_stream));
     let writer = tokio::spawn(write(outbox.clone(), sender));
-    // A core that stops ends its terms, and they end their streams, after the last answer.
-    match serve(&intake, &carried, &outbox, receiver).await {
-        // If the term has put its own end into the outbox, this one is dropped.
-        Over::Term(end) => outbox.end(end),
-        Over::Peer => outbox.abandon(),
+    // No shutdown check is needed: a stopping core ends its terms, and each term closes its streams
+    // after the last reply.
+    match serve(&intake, &stream_kind, &outbox, receiver).await {
+        // If the term has already queued its own end frame, this one is discarded.
+        CloseCause::Term(end) => outbox.end(end),
+        CloseCause::Peer => outbox.abandon(),
     }
     let abort = writer.abort_handle();
     if tokio::time::timeout(CLOSE_TIMEOUT, writer).await.is_err() {
@@ -52,47 +58,47 @@ pub(super) async fn run(intake: Arc<Intake>, carried: Carried, peer: NodeId, cha
     }
 }
 
-/// Why a stream is over.
-enum Over {
+/// The reason why a stream ended.
+enum CloseCause {
     /// This node no longer serves the shard, or never did.
     Term(StreamEnd),
-    /// The other end is gone or broke the rules.
+    /// The peer disconnected or violated the protocol.
     Peer,
 }
 
 async fn serve(
     intake: &Intake,
-    carried: &Carried,
+    stream_kind: &StreamKind,
     outbox: &Arc<Outbox>,
     receiver: Receiver,
-) -> Over {
+) -> CloseCause {
     let (world, here, peer) = (&intake.world, intake.mesh.node(), outbox.peer());
-    let may_open = match carried {
-        Carried::All(shard) => gate::may_open(world, shard, peer),
-        Carried::Feed { shard, owner } => gate::may_feed(world, (shard, owner), here, peer),
+    let may_open = match stream_kind {
+        StreamKind::All(shard) => gate::may_open(world, shard, peer),
+        StreamKind::Feed { shard, owner } => gate::may_feed(world, (shard, owner), here, peer),
     };
     if !may_open {
-        tracing::warn!("refused a stream to a node that may not carry this zone");
-        return Over::Term(StreamEnd::NotOwner { owner: None });
+        tracing::warn!("rejected a stream from a node that may not carry this zone's data");
+        return CloseCause::Term(StreamEnd::NotOwner { owner: None });
     }
-    let term = match carried {
-        Carried::Feed { shard, owner } if owner != here => Ok(intake.relays.term(*shard, owner)),
-        Carried::Feed { shard, .. } | Carried::All(shard) => {
+    let term = match stream_kind {
+        StreamKind::Feed { shard, owner } if owner != here => Ok(intake.relays.term(*shard, owner)),
+        StreamKind::Feed { shard, .. } | StreamKind::All(shard) => {
             intake.shard_table.term(shard, &intake.limits).await
         }
     };
     let term = match term {
         Ok(term) => term,
-        Err(not_here) => return Over::Term(StreamEnd::NotOwner { owner: not_here.owner }),
+        Err(not_here) => return CloseCause::Term(StreamEnd::NotOwner { owner: not_here.owner }),
     };
-    let attach = Input::new(outbox.clone(), Ask::Attach, 0);
+    let attach = Input::new(outbox.clone(), OwnerRequest::Attach, 0);
     if term.inputs.send(attach).await.is_err() {
-        return Over::Term(StreamEnd::Stopping);
+        return CloseCause::Term(StreamEnd::Stopping);
     }
-    let over = read(intake, carried, outbox, receiver, &term.inputs).await;
-    if matches!(over, Over::Peer) {
-        // A closed term has forgotten the stream already.
-        let detach = Input::new(outbox.clone(), Ask::Detach, 0);
+    let over = read(intake, stream_kind, outbox, receiver, &term.inputs).await;
+    if matches!(over, CloseCause::Peer) {
+        // If the term has ended, it has already removed the stream.
+        let detach = Input::new(outbox.clone(), OwnerRequest::Detach, 0);
         let _ = term.inputs.send(detach).await;
     }
     over
@@ -100,69 +106,69 @@ async fn serve(
 
 async fn read(
     intake: &Intake,
-    carried: &Carried,
+    stream_kind: &StreamKind,
     outbox: &Arc<Outbox>,
     mut receiver: Receiver,
     inputs: &mpsc::Sender<Input>,
-) -> Over {
+) -> CloseCause {
     let ended = inputs.closed();
     tokio::pin!(ended);
     loop {
         let received = tokio::select! {
             biased;
-            () = &mut ended => return Over::Term(StreamEnd::Stopping),
+            () = &mut ended => return CloseCause::Term(StreamEnd::Stopping),
             received = receiver.recv() => received,
         };
         let bytes = match received {
             Ok(Some(bytes)) => bytes,
-            Ok(None) => return Over::Peer,
+            Ok(None) => return CloseCause::Peer,
             Err(error) => {
                 tracing::debug!(%error, "stream broken");
-                return Over::Peer;
+                return CloseCause::Peer;
             }
         };
         let frame_bytes = bytes.len();
-        let ask = match vetted(intake, carried, outbox, bytes) {
-            Ok(Some(ask)) => ask,
+        let request = match decode_and_authorize(intake, stream_kind, outbox, bytes) {
+            Ok(Some(request)) => request,
             Ok(None) => continue,
             Err(error) => {
                 tracing::warn!(%error, "malformed frame, closing the stream");
-                return Over::Peer;
+                return CloseCause::Peer;
             }
         };
-        if !matches!(ask, Ask::Unwatch { .. } | Ask::Signal { .. }) {
+        if !matches!(request, OwnerRequest::Unwatch { .. } | OwnerRequest::Signal { .. }) {
             tokio::select! {
-                () = &mut ended => return Over::Term(StreamEnd::Stopping),
+                () = &mut ended => return CloseCause::Term(StreamEnd::Stopping),
                 () = outbox.admit() => {}
             }
         }
-        let input = Input::new(outbox.clone(), ask, frame_bytes);
+        let input = Input::new(outbox.clone(), request, frame_bytes);
         if inputs.send(input).await.is_err() {
-            return Over::Term(StreamEnd::Stopping);
+            return CloseCause::Term(StreamEnd::Stopping);
         }
     }
 }
 
-/// What the frame asks of the owner task, if anything. What may not be asked is refused here.
-fn vetted(
+/// Decodes and authorizes a frame. Returns the request for the owner task, if any. Unauthorized
+/// requests are rejected here.
+fn decode_and_authorize(
     intake: &Intake,
-    carried: &Carried,
+    stream_kind: &StreamKind,
     outbox: &Outbox,
     bytes: Bytes,
-) -> Result<Option<Ask>, CodecError> {
+) -> Result<Option<OwnerRequest>, CodecError> {
     let frame = ToOwner::from_bytes(&bytes)?;
-    let verdict = gate::is_known(intake.mesh.features(), &frame).and_then(|()| match carried {
-        Carried::All(shard) => gate::check(&intake.world, shard, outbox.peer(), &frame),
-        Carried::Feed { shard, .. } => gate::check_feed(&intake.world, shard, &frame),
+    let verdict = gate::is_known(intake.mesh.features(), &frame).and_then(|()| match stream_kind {
+        StreamKind::All(shard) => gate::check(&intake.world, shard, outbox.peer(), &frame),
+        StreamKind::Feed { shard, .. } => gate::check_feed(&intake.world, shard, &frame),
     });
     Ok(match frame {
         ToOwner::Command { rid, actor, conversation, command } => passed(outbox, rid, verdict)
-            .then_some(Ask::Command { rid, actor, conversation, command }),
-        ToOwner::Query { rid, actor, conversation, query } => {
-            passed(outbox, rid, verdict).then_some(Ask::Query { rid, actor, conversation, query })
-        }
+            .then_some(OwnerRequest::Command { rid, actor, conversation, command }),
+        ToOwner::Query { rid, actor, conversation, query } => passed(outbox, rid, verdict)
+            .then_some(OwnerRequest::Query { rid, actor, conversation, query }),
         ToOwner::Watch { rid, conversation, after_ver, users, after_epoch, relayed } => {
-            passed(outbox, rid, verdict).then_some(Ask::Watch {
+            passed(outbox, rid, verdict).then_some(OwnerRequest::Watch {
                 rid,
                 conversation,
                 after_ver,
@@ -171,17 +177,17 @@ fn vetted(
                 relayed,
             })
         }
-        ToOwner::Unwatch { conversation } => Some(Ask::Unwatch { conversation }),
+        ToOwner::Unwatch { conversation } => Some(OwnerRequest::Unwatch { conversation }),
         ToOwner::Signal { actor, conversation, signal } => {
-            verdict.is_ok().then_some(Ask::Signal { actor, conversation, signal })
+            verdict.is_ok().then_some(OwnerRequest::Signal { actor, conversation, signal })
         }
         ToOwner::Unsupported { kind } => {
-            tracing::debug!(kind, "the peer does not know a kind of frame");
+            tracing::debug!(kind, "the peer does not support a frame kind");
             None
         }
         ToOwner::Unknown(unknown) => {
             if !unknown.is_skippable() {
-                tracing::debug!(kind = unknown.kind, "a frame of a newer node");
+                tracing::debug!(kind = unknown.kind, "unsupported frame from a newer node");
                 outbox.unsupported(unknown.kind);
             }
             None
@@ -199,7 +205,7 @@ fn passed(outbox: &Outbox, rid: u64, verdict: Result<(), Refusal>) -> bool {
     }
 }
 
-/// Empties the outbox until it is closed or the peer is gone.
+/// Drains the outbox until it is closed or the peer disconnects.
 async fn write(outbox: Arc<Outbox>, mut sender: Sender) {
     let mut taken = VecDeque::new();
     while outbox.take(&mut taken).await {
@@ -213,23 +219,26 @@ async fn write(outbox: Arc<Outbox>, mut sender: Sender) {
     let _ = sender.finish().await;
 }
 
-async fn write_all(sender: &mut Sender, taken: &mut VecDeque<Out>) -> Result<(), mesh::SendError> {
+async fn write_all(
+    sender: &mut Sender,
+    taken: &mut VecDeque<Outgoing>,
+) -> Result<(), mesh::SendError> {
     let mut feed = Feed::default();
     for out in taken.drain(..) {
         let frame = match out {
-            Out::Delivery(bytes) => {
+            Outgoing::Delivery(bytes) => {
                 feed.add(sender, bytes).await?;
                 continue;
             }
-            Out::Reply { rid, outcome, .. } => reply(rid, outcome),
-            Out::Moved { rid, conversation, placement } => {
+            Outgoing::Reply { rid, outcome, .. } => reply(rid, outcome),
+            Outgoing::Moved { rid, conversation, placement } => {
                 moved(sender, rid, conversation, placement)
             }
-            Out::Signal(_) if sender.lacks(Some(Feature::Signals)).is_some() => continue,
-            Out::Signal(frame) => frame,
-            Out::Lagged(conversation) => FromOwner::Lagged { conversation }.to_bytes(),
-            Out::Unsupported(kind) => FromOwner::Unsupported { kind }.to_bytes(),
-            Out::End(end) => FromOwner::End(end).to_bytes(),
+            Outgoing::Signal(_) if sender.lacks(Some(Feature::Signals)).is_some() => continue,
+            Outgoing::Signal(frame) => frame,
+            Outgoing::Lagged(conversation) => FromOwner::Lagged { conversation }.to_bytes(),
+            Outgoing::Unsupported(kind) => FromOwner::Unsupported { kind }.to_bytes(),
+            Outgoing::End(end) => FromOwner::End(end).to_bytes(),
         };
         feed.close(sender).await?;
         sender.feed(frame).await?;
@@ -238,8 +247,8 @@ async fn write_all(sender: &mut Sender, taken: &mut VecDeque<Out>) -> Result<(),
     sender.flush().await
 }
 
-/// An end without moves cannot follow: its request waits, and its watch starts again, until one of
-/// the two is upgraded.
+/// Encodes a redirect. A peer that does not support moves cannot follow it, so its request gets a
+/// retryable error and its watch gets `Lagged` until the node is upgraded.
 fn moved(
     sender: &Sender,
     rid: Option<u64>,
@@ -262,12 +271,15 @@ pub(super) fn reply(rid: u64, outcome: crate::outbox::Outcome) -> Bytes {
     if bytes.len() <= MESH_FRAME_BYTES {
         return bytes;
     }
-    tracing::error!(bytes = bytes.len(), "an answer is larger than a mesh frame, refusing it");
-    let result = Err(Refusal::new(ErrorCode::Internal, "the answer is too large"));
+    tracing::error!(
+        bytes = bytes.len(),
+        "response exceeds the mesh frame size, sending an error instead"
+    );
+    let result = Err(Refusal::new(ErrorCode::Internal, "the response is too large"));
     FromOwner::Reply { rid, result }.to_bytes()
 }
 
-/// Deliveries on their way into one frame.
+/// Collects deliveries into one feed frame.
 #[derive(Default)]
 struct Feed {
     encoded: Vec<Bytes>,

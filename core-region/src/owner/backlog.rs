@@ -1,28 +1,28 @@
-//! Requests that wait until the owner task has room for more: in turns over tenants and their users,
-//! and over nodes that ask for themselves. While there is room, requests pass by here.
+//! Fair queue for requests that arrive while the owner task is at capacity. It is served
+//! round-robin across tenants and their users, and across nodes that send requests on their own
+//! behalf. While there is capacity, requests bypass it.
 
 use limits::fair_queue::FairQueue;
 use wire::command::{Command, MeshCommand, Refusal};
 use wire::{ErrorCode, NodeId, TenantId, UserId};
 
-use crate::input::{Ask, Input};
+use crate::input::{Input, OwnerRequest};
 use crate::limits::Limits;
 use crate::outbox::Outbox;
 
-/// What a request takes beside the bytes of its frame.
+/// Estimated memory overhead of a request in addition to its frame, in bytes.
 const REQUEST_BYTES: usize = 512;
 
-/// Whose turn it is.
+/// The top-level key of the fair queue.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Party {
+enum Requester {
     Tenant(TenantId),
-    /// Watches of an edge, notes of a core. They come in the order in which it sent them.
+    /// A node's own requests, such as an edge's watches or a core's notes. They keep their order.
     Node(NodeId),
 }
 
-/// See the module.
 pub(super) struct Backlog {
-    waiting: FairQueue<Party, Option<UserId>, Input>,
+    waiting: FairQueue<Requester, Option<UserId>, Input>,
 }
 
 impl Backlog {
@@ -31,33 +31,36 @@ impl Backlog {
         Self { waiting }
     }
 
-    /// Adds a request. When there is no room, the user who has most here loses their last one. Nodes
-    /// lose none: until there is room again, nothing more should be added.
+    /// Adds a request. If the backlog is over its limit, the newest request of the user with the
+    /// most queued requests is rejected. Requests from nodes are never rejected, so the caller
+    /// should stop adding requests while [`Self::is_full`] is true.
     pub(super) fn push(&mut self, input: Input) {
         let bytes = REQUEST_BYTES + input.bytes;
-        self.waiting.push(party(&input), input, bytes);
-        while let Some(lost) = self.waiting.shed(|party| matches!(party, Party::Tenant(_))) {
-            match lost.ask.rid() {
+        self.waiting.push(requester(&input), input, bytes);
+        while let Some(lost) =
+            self.waiting.shed(|requester| matches!(requester, Requester::Tenant(_)))
+        {
+            match lost.request.rid() {
                 Some(rid) => lost.from.reply(rid, Err(overloaded())),
                 None => metrics::counter!("hearth_signals_shed_total").increment(1),
             }
         }
     }
 
-    /// The next in fair order.
+    /// Removes the next request in fair order.
     pub(super) fn pop(&mut self) -> Option<Input> {
         self.waiting.pop()
     }
 
-    /// Drops what a stream that is gone has asked: whoever still waits asks again on the next one.
-    /// Signals stay, because nobody repeats them.
+    /// Drops the requests of a closed stream, because the peer resends them on its next stream.
+    /// Signals are kept, because they are never resent.
     pub(super) fn forget(&mut self, stream: &Outbox) {
         self.waiting.take_out(|input| {
-            input.from.id() == stream.id() && !matches!(input.ask, Ask::Signal { .. })
+            input.from.id() == stream.id() && !matches!(input.request, OwnerRequest::Signal { .. })
         });
     }
 
-    /// Whether nothing more should be added.
+    /// Returns whether the caller should stop adding requests.
     pub(super) fn is_full(&self) -> bool {
         self.waiting.is_over()
     }
@@ -71,31 +74,33 @@ impl Backlog {
     }
 }
 
-fn party(input: &Input) -> (Party, Option<UserId>) {
-    match &input.ask {
-        Ask::Command {
+fn requester(input: &Input) -> (Requester, Option<UserId>) {
+    match &input.request {
+        OwnerRequest::Command {
             actor,
             command: Command::User(_) | Command::Mesh(MeshCommand::Post(_)),
             ..
         }
-        | Ask::Signal { actor, .. }
-        | Ask::Query { actor: Some(actor), .. } => {
-            (Party::Tenant(actor.tenant.clone()), Some(actor.user.clone()))
+        | OwnerRequest::Signal { actor, .. }
+        | OwnerRequest::Query { actor: Some(actor), .. } => {
+            (Requester::Tenant(actor.tenant.clone()), Some(actor.user.clone()))
         }
-        Ask::Command { command: Command::Mesh(_) | Command::Unknown(_), .. }
-        | Ask::Query { actor: None, .. }
-        | Ask::Watch { .. }
-        | Ask::Unwatch { .. }
-        | Ask::Recover { .. }
-        | Ask::Attach
-        | Ask::Detach => (Party::Node(input.from.peer().clone()), None),
+        OwnerRequest::Command { command: Command::Mesh(_) | Command::Unknown(_), .. }
+        | OwnerRequest::Query { actor: None, .. }
+        | OwnerRequest::Watch { .. }
+        | OwnerRequest::Unwatch { .. }
+        | OwnerRequest::Recover { .. }
+        | OwnerRequest::Attach
+        | OwnerRequest::Detach => (Requester::Node(input.from.peer().clone()), None),
     }
 }
 
 fn overloaded() -> Refusal {
     metrics::counter!("hearth_requests_shed_total").increment(1);
-    let refusal =
-        Refusal::new(ErrorCode::Overloaded, "too many requests wait in this conversation's shard");
+    let refusal = Refusal::new(
+        ErrorCode::Overloaded,
+        "too many requests are queued for this conversation's shard",
+    );
     Refusal { retry_after_ms: Some(500), ..refusal }
 }
 
@@ -111,7 +116,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::outbox::Out;
+    use crate::outbox::Outgoing;
 
     fn stream(peer: &str) -> Arc<Outbox> {
         Arc::new(Outbox::new(peer.parse().unwrap(), 99, 99))
@@ -132,12 +137,12 @@ mod tests {
         let actor = actor(user);
         let draft = Draft::text(ClientMsgId::new("m").unwrap(), "tea?");
         let command = UserCommand::Send(draft).into();
-        let ask = Ask::Command { rid, actor, conversation: conversation(), command };
-        Input::new(from.clone(), ask, 20_000)
+        let request = OwnerRequest::Command { rid, actor, conversation: conversation(), command };
+        Input::new(from.clone(), request, 20_000)
     }
 
     fn unwatch(from: &Arc<Outbox>) -> Input {
-        Input::new(from.clone(), Ask::Unwatch { conversation: conversation() }, 20)
+        Input::new(from.clone(), OwnerRequest::Unwatch { conversation: conversation() }, 20)
     }
 
     fn backlog(len: usize) -> Backlog {
@@ -145,11 +150,11 @@ mod tests {
     }
 
     fn rids(backlog: &mut Backlog) -> Vec<Option<u64>> {
-        std::iter::from_fn(|| backlog.pop()).map(|input| input.ask.rid()).collect()
+        std::iter::from_fn(|| backlog.pop()).map(|input| input.request.rid()).collect()
     }
 
     #[test]
-    fn one_request_of_another_user_or_edge_does_not_wait_for_a_flood() {
+    fn a_request_from_another_user_or_edge_does_not_wait_behind_a_flood() {
         let (flooded, other) = (stream("r1/edge/1"), stream("r2/edge/1"));
         let mut backlog = backlog(1_000);
         (0..500).for_each(|rid| backlog.push(send(&flooded, "mallory", rid)));
@@ -165,34 +170,36 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_has_most_is_refused_and_nodes_never_are() {
+    async fn the_user_with_the_most_requests_is_rejected_and_nodes_never_are() {
         let edge = stream("r1/edge/1");
         let mut backlog = backlog(3);
         backlog.push(send(&edge, "ann", 1));
         (2..=4).for_each(|rid| backlog.push(send(&edge, "mallory", rid)));
         let mut answers = VecDeque::new();
         edge.take(&mut answers).await;
-        let [Out::Reply { rid: 4, outcome: Err(refusal), .. }] = answers.make_contiguous() else {
+        let [Outgoing::Reply { rid: 4, outcome: Err(refusal), .. }] = answers.make_contiguous()
+        else {
             panic!("{answers:?}");
         };
         assert_eq!(refusal.code, ErrorCode::Overloaded);
         assert!(refusal.retry_after_ms.is_some());
         (0..4).for_each(|_| backlog.push(unwatch(&edge)));
-        assert!(backlog.is_full(), "the streams are not read until there is room");
+        assert!(backlog.is_full(), "the backlog is full, so streams are not read");
         assert_eq!(rids(&mut backlog), [None; 4]);
     }
 
     #[test]
-    fn a_retry_on_the_next_stream_takes_the_place_of_what_the_lost_one_asked() {
+    fn retries_on_a_new_stream_replace_the_requests_of_the_closed_stream() {
         let (lost, next) = (stream("r1/edge/1"), stream("r1/edge/1"));
         let mut backlog = backlog(99);
         (1..=3).for_each(|rid| backlog.push(send(&lost, "ann", rid)));
         let signal = Signal::Receipt { read: true, seq: 1, private: false };
-        let ask = Ask::Signal { actor: actor("ann"), conversation: conversation(), signal };
-        backlog.push(Input::new(lost.clone(), ask, 20));
+        let request =
+            OwnerRequest::Signal { actor: actor("ann"), conversation: conversation(), signal };
+        backlog.push(Input::new(lost.clone(), request, 20));
         (11..=14).for_each(|rid| backlog.push(send(&next, "ann", rid)));
         backlog.forget(&lost);
         let asked = [None, Some(11), Some(12), Some(13), Some(14)];
-        assert_eq!(rids(&mut backlog), asked, "a receipt is told once, so it stays");
+        assert_eq!(rids(&mut backlog), asked, "a receipt is never resent, so it must be kept");
     }
 }

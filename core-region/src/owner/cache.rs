@@ -1,8 +1,8 @@
-//! The conversations of a shard that are in memory: loaded from the projections when first asked
-//! for, dropped when long unused and projected. Bounded by count and by bytes.
+//! LRU cache of a shard's conversations, bounded by count and by bytes. A conversation is loaded
+//! from the projections on first use, and can be evicted once it is fully projected.
 //!
-//! An id that no conversation bears takes nobody's place: it counts for nothing, and is forgotten
-//! as soon as whoever asked for it has been answered. So guessed ids push nothing out.
+//! The ID of a nonexistent conversation does not count toward the limits, and is removed as soon as
+//! its requests have been served. Requests for guessed IDs therefore cannot evict anything.
 
 use conversation::request_queue::RequestQueue;
 use lru::LruCache;
@@ -11,16 +11,16 @@ use wire::ConversationId;
 use super::dedupe_lookup::QueuedRequest;
 use super::entry::Entry;
 
-/// Of the longest unused, so many are looked at for one that can be dropped. If all are in use, the
-/// cache grows over its bound instead.
+/// Maximum number of busy entries that one eviction pass skips. If that many are in use, the cache
+/// exceeds its limits instead.
 const CANDIDATES_MAX: usize = 8;
 
-/// A conversation's place in memory.
+/// The cached state and the request queue of one conversation.
 pub(super) struct CacheSlot {
-    /// None while it is loaded from the store.
+    /// `None` while the conversation is being loaded from the store.
     pub(super) entry: Option<Entry>,
     pub(super) queue: RequestQueue<QueuedRequest>,
-    /// As measured last; 0 while it is not known whether the conversation exists.
+    /// The last measured size, or 0 if the conversation is not known to exist.
     bytes: usize,
 }
 
@@ -43,9 +43,9 @@ pub(super) struct ConversationCache {
     slots: LruCache<ConversationId, CacheSlot>,
     count_max: usize,
     bytes_max: usize,
-    /// Of all slots, as measured.
+    /// The sum of the measured sizes of all slots.
     bytes: usize,
-    /// Slots of conversations that exist.
+    /// The number of slots whose conversation exists.
     existing: usize,
     incarnations: u32,
 }
@@ -62,7 +62,8 @@ impl ConversationCache {
         }
     }
 
-    /// The slot of a conversation, made if it is not there; and whether it was.
+    /// Returns the slot of a conversation, creating it if necessary, and whether it already
+    /// existed.
     pub(super) fn slot(&mut self, id: ConversationId) -> (&mut CacheSlot, bool) {
         let new = !self.slots.contains(&id);
         if new {
@@ -72,24 +73,24 @@ impl ConversationCache {
         (self.slots.get_or_insert_mut(id, || CacheSlot::new(incarnation)), !new)
     }
 
-    /// The slot of a conversation, if there is one. Does not count as use.
+    /// Returns the slot of a conversation, if any, without updating the LRU order.
     pub(super) fn peek(&mut self, id: &ConversationId) -> Option<&mut CacheSlot> {
         self.slots.peek_mut(id)
     }
 
-    /// As [`Self::peek`], of one that is loaded.
+    /// Like [`Self::peek`], but returns the loaded conversation.
     pub(super) fn entry(&mut self, id: &ConversationId) -> Option<&mut Entry> {
         self.peek(id)?.entry.as_mut()
     }
 
-    /// The slot of a conversation that is about to be loaded anew: what the store said for those
-    /// who wait there holds no more.
+    /// Resets the slot of a conversation that is being reloaded. Queued requests are kept, but
+    /// their lookup results are discarded as stale.
     pub(super) fn renew(&mut self, id: ConversationId) -> &mut CacheSlot {
         let old = self.pop(&id);
         let (slot, _) = self.slot(id);
         if let Some(old) = old {
             slot.entry = old.entry;
-            slot.queue.adopt(old.queue, QueuedRequest::unasked);
+            slot.queue.adopt(old.queue, QueuedRequest::reset_lookup);
         }
         slot
     }
@@ -109,7 +110,7 @@ impl ConversationCache {
         self.existing -= usize::from(slot.bytes > 0);
     }
 
-    /// Measures a conversation that may have grown, and keeps the bound.
+    /// Updates the size of a conversation, and evicts others if a limit is exceeded.
     pub(super) fn measure(&mut self, id: &ConversationId) {
         let Some(slot) = self.slots.peek_mut(id) else { return };
         let (before, now) = (slot.bytes, slot.measured());
@@ -119,8 +120,8 @@ impl ConversationCache {
         self.make_room();
     }
 
-    /// Forgets an id that no conversation bears, once nobody waits there.
-    pub(super) fn forget_nothing(&mut self, id: &ConversationId) {
+    /// Removes the slot of a nonexistent conversation once it has no queued requests.
+    pub(super) fn remove_if_nonexistent(&mut self, id: &ConversationId) {
         if self.slots.peek(id).is_some_and(|slot| slot.is_idle() && slot.measured() == 0) {
             self.pop(id);
         }
@@ -130,7 +131,7 @@ impl ConversationCache {
         self.slots.len()
     }
 
-    /// An upper estimate of what all of them take.
+    /// Returns an upper estimate of the memory used by all cached conversations.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -139,10 +140,10 @@ impl ConversationCache {
         self.existing > self.count_max || self.bytes > self.bytes_max
     }
 
-    /// Drops the longest unused that can be dropped, until the rest is within the bound.
+    /// Evicts idle conversations in LRU order until the cache is within its limits.
     fn make_room(&mut self) {
         let mut candidates = CANDIDATES_MAX;
-        // The one in use now stays, however large.
+        // The conversation in use is kept regardless of its size.
         while self.is_over() && self.existing > 1 && candidates > 0 {
             let Some((id, slot)) = self.slots.pop_lru() else { return };
             if slot.is_idle() {
@@ -186,7 +187,7 @@ mod tests {
         let (slot, _) = cache.slot(id(n));
         slot.entry = Some(Entry::new(conversation, Slot(0)));
         cache.measure(&id(n));
-        cache.forget_nothing(&id(n));
+        cache.remove_if_nonexistent(&id(n));
     }
 
     fn load(cache: &mut ConversationCache, n: u8) {
@@ -194,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn guessed_ids_push_nothing_out_and_leave_nothing_behind() {
+    fn guessed_ids_evict_nothing_and_leave_no_entries() {
         let mut cache = ConversationCache::new(2, usize::MAX);
         load(&mut cache, 1);
         load(&mut cache, 2);
@@ -206,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_unused_are_dropped_when_the_bytes_are_over_their_bound() {
+    fn least_recently_used_entries_are_evicted_over_the_byte_limit() {
         let one = created(1).estimated_bytes();
         let mut cache = ConversationCache::new(1_000, 3 * one);
         for n in 1..=3 {
@@ -216,12 +217,12 @@ mod tests {
         cache.slot(id(1));
         load(&mut cache, 4);
         assert!(cache.bytes() <= 3 * one, "{}", cache.bytes());
-        assert!(cache.peek(&id(2)).is_none(), "unused for longest");
+        assert!(cache.peek(&id(2)).is_none(), "the least recently used entry is evicted");
         assert!(cache.peek(&id(1)).is_some() && cache.peek(&id(4)).is_some());
     }
 
     #[test]
-    fn one_that_is_being_loaded_or_is_the_only_one_stays() {
+    fn a_loading_entry_or_the_only_entry_is_not_evicted() {
         let mut cache = ConversationCache::new(1_000, 1);
         load(&mut cache, 1);
         assert_eq!(cache.len(), 1);
@@ -232,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn the_count_is_bounded_too_and_what_is_forgotten_counts_no_more() {
+    fn the_count_is_bounded_and_removed_entries_are_not_counted() {
         let mut cache = ConversationCache::new(2, usize::MAX);
         for n in 1..=5 {
             load(&mut cache, n);

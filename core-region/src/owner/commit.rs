@@ -1,4 +1,5 @@
-//! The commit: what waits for its slot, and the pipeline that writes it.
+//! Group commit: batching of decided changes into frames, and the pipeline that appends them to the
+//! log.
 
 pub(crate) mod batch;
 pub(super) mod committed;

@@ -1,9 +1,9 @@
-//! Decides commands on top of everything decided before, and gathers their changes and replies in
-//! the frame that is filled. The rules stand in [`conversation::sequencer`].
+//! Decides each command against the state left by all earlier decisions, and adds its changes and
+//! its reply to the open frame. The rules are in [`conversation::sequencer`].
 
 use std::sync::Arc;
 
-use conversation::dedupe::Seen;
+use conversation::dedupe::DedupeEntry;
 use conversation::moving::DecisionContext;
 use conversation::sequencer::{Decision, Outcome as Decided};
 use conversation::shard::Starts;
@@ -17,7 +17,7 @@ use super::entry::Entry;
 use crate::outbox::{Outbox, Outcome};
 use crate::status::Progress;
 
-/// Where the answer to a request goes.
+/// The destination of the reply to a request.
 pub(super) struct ReplyTo {
     pub(super) outbox: Arc<Outbox>,
     pub(super) rid: u64,
@@ -29,17 +29,18 @@ impl ReplyTo {
     }
 }
 
-/// What decisions of one term depend on, and what they have come to.
+/// The decision context of one term, and the uncommitted results of its decisions.
 pub(super) struct Decider {
     pub(super) region: RegionId,
     pub(super) shard: ShardId,
     pub(super) epoch: Epoch,
     pub(super) starts: Starts,
-    /// The wall clock, milliseconds since 1970, read once for each turn of the owner task.
+    /// The wall clock in milliseconds since the Unix epoch, read once per iteration of the owner
+    /// task.
     pub(super) now_ms: u64,
     pub(super) pending: Pending,
     pub(super) progress: Arc<Progress>,
-    /// For what the actor's tenant says.
+    /// Provides the settings of the actor's tenant.
     pub(super) world: Arc<World>,
 }
 
@@ -60,16 +61,16 @@ impl Decider {
         to: ReplyTo,
         actor: &Actor,
         command: Command,
-        seen: Option<&Seen>,
+        seen: Option<&DedupeEntry>,
     ) {
         let outcome = if matches!(command, Command::Mesh(MeshCommand::Move { .. }))
             && self.progress.has_forks()
         {
-            // The salvage would look for the conversation here.
+            // The salvage expects the conversation to be in this shard.
             Err(Refusal::new(
                 ErrorCode::BadRequest,
-                "messages that a lost region still holds are being recovered into this shard; \
-                 try again when that is done",
+                "this shard is still recovering messages from a lost region; try again when \
+                 the recovery has finished",
             ))
         } else {
             let tenant = self.world.tenancy(&actor.tenant);
@@ -82,13 +83,14 @@ impl Decider {
         self.reply(entry, to, outcome);
     }
 
-    /// Appends again what was stranded, unless it is here.
+    /// Appends a change that was stranded in a lost region, unless the conversation already
+    /// contains it.
     pub(super) fn recover(
         &mut self,
         entry: &mut Entry,
         to: ReplyTo,
         stranded: &Change,
-        seen: Option<&Seen>,
+        seen: Option<&DedupeEntry>,
         first_seq: u64,
     ) {
         let recovered = entry.conversation.recover(self.context(), stranded, seen, first_seq);
@@ -99,14 +101,15 @@ impl Decider {
         self.reply(entry, to, Ok(Answer::Noted));
     }
 
-    /// Replies once everything decided for the conversation is committed. Also what changed nothing
-    /// was decided on top of what is not acknowledged, and waits for that.
+    /// Replies once all decided changes of the conversation are committed. A request that changed
+    /// nothing waits too, because its result may depend on unacknowledged changes.
     pub(super) fn reply(&mut self, entry: &Entry, to: ReplyTo, outcome: Outcome) {
         let ReplyTo { outbox, rid } = to;
         self.pending.reply_after(entry.touched, PendingReply { to: outbox, rid, outcome });
     }
 
-    /// Carries out a decision. `to`: the user who gets the answer; none for a node.
+    /// Applies a decision and returns the response. `to` is the requesting user, or `None` for a
+    /// node.
     pub(super) fn outcome(
         &mut self,
         entry: &mut Entry,
@@ -117,15 +120,15 @@ impl Decider {
             Decision::Commit(changes) => self.apply(entry, changes),
             Decision::Already(decided) => decided,
             Decision::Refuse(refusal) => return Err(refusal),
-            // Both are seen to before anything is decided.
+            // Both cases are handled before a command is decided.
             Decision::Moved(_) | Decision::NeedsReload => return Err(not_yet()),
         };
         Ok(entry.conversation.answer(decided, self.region, to))
     }
 
-    /// Puts the changes into the open frame.
+    /// Applies the changes to the conversation and adds them to the open frame.
     fn apply(&mut self, entry: &mut Entry, changes: Vec<Change>) -> Decided {
-        // Encoded here and nowhere else: the log, the feed and the projections take these bytes.
+        // Changes are encoded only here. The log, the feed and the projections reuse these bytes.
         let changes: Vec<Recorded> = changes.into_iter().map(Recorded::from).collect();
         let slot = self.pending.make_room(&changes);
         let decided = changes.last().map_or(Decided::Noted, |change| Decided::of(change));
@@ -134,7 +137,7 @@ impl Decider {
             entry
                 .conversation
                 .apply(&change, at)
-                .expect("a change follows on the state it was decided on");
+                .expect("a change applies to the state on which it was decided");
             entry.note_applied(&change, slot);
             let view =
                 shows_view(&change).then(|| Box::new(entry.conversation.outline(self.region)));
@@ -148,7 +151,7 @@ pub(super) fn not_yet() -> Refusal {
     Refusal::new(ErrorCode::HomeUnavailable, "the transfer cannot be accepted yet; try again")
 }
 
-/// A fail point of the simulator's mutants; it does nothing elsewhere.
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
 fn flagged(change: Change) -> Change {
     fail::fail_point!("salvage-unflagged", |_| {
         let mut change = change.clone();
@@ -160,7 +163,7 @@ fn flagged(change: Change) -> Change {
     change
 }
 
-/// Whether those who watch get the conversation's view with this change.
+/// Returns whether watchers receive the conversation's view with this change.
 fn shows_view(change: &Change) -> bool {
     change.event.view_needed() && change.conversation.kind != ConversationKind::User
 }

@@ -1,9 +1,10 @@
-//! What the store remembers of a send that the conversation's own memory does not know. A request
-//! in doubt waits in its queue until the answer is there, and holds.
+//! Looks up a `client_msg_id` in the store when the conversation's in-memory deduplication window
+//! cannot determine whether a send is a retry. The request waits in its queue until there is a
+//! result that is still valid.
 
 use std::sync::Arc;
 
-use conversation::dedupe::Seen;
+use conversation::dedupe::DedupeEntry;
 use conversation::shard::Starts;
 use store::{Store, StoreError};
 use wire::{ClientMsgId, ConversationId, UserId};
@@ -11,28 +12,29 @@ use wire::{ClientMsgId, ConversationId, UserId};
 use super::cache::CacheSlot;
 use super::entry::Entry;
 use super::load::{Fetch, Fetched};
-use crate::input::{Ask, Input};
+use crate::input::{Input, OwnerRequest};
 use consumer::retry::retry_forever;
 
-/// Lookups under way ahead of their request's turn. The others are asked for when it comes.
+/// Maximum number of concurrent lookups started ahead of time. Further lookups start when their
+/// request reaches the head of its queue.
 const LOOKUPS_MAX: usize = 1_024;
 
-/// What is known of a send from the store.
+/// The state of the deduplication lookup for a request.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Lookup {
-    Unasked,
-    Asked,
-    /// What counts of the answer, and how many of the conversation's changes were projected when it
-    /// was asked for.
+    NotStarted,
+    InProgress,
+    /// The valid entry, if any, and the number of the conversation's changes that were projected
+    /// when the lookup started.
     Known {
-        seen: Option<Seen>,
+        seen: Option<DedupeEntry>,
         projected_then: u64,
     },
-    /// The store cannot say, now or later.
+    /// The lookup failed permanently.
     Failed,
 }
 
-/// A request that waits.
+/// A request in a conversation's queue.
 pub(super) struct QueuedRequest {
     pub(super) input: Input,
     pub(super) lookup: Lookup,
@@ -40,24 +42,24 @@ pub(super) struct QueuedRequest {
 
 impl QueuedRequest {
     pub(super) fn new(input: Input) -> Self {
-        Self { input, lookup: Lookup::Unasked }
+        Self { input, lookup: Lookup::NotStarted }
     }
 
-    /// As it is, with nothing known from the store.
-    pub(super) fn unasked(self) -> Self {
+    /// Returns the request with its lookup state reset.
+    pub(super) fn reset_lookup(self) -> Self {
         Self::new(self.input)
     }
 }
 
-/// An answer of the store.
-pub(super) struct LookedUp {
+/// The result of a deduplication lookup.
+pub(super) struct LookupResult {
     pub(super) id: ConversationId,
     ticket: u64,
     projected_then: u64,
-    seen: Result<Option<Seen>, StoreError>,
+    seen: Result<Option<DedupeEntry>, StoreError>,
 }
 
-/// The lookups of one term.
+/// The deduplication lookups of one term.
 pub(super) struct DedupeLookups {
     store: Arc<dyn Store>,
     under_way: usize,
@@ -68,9 +70,9 @@ impl DedupeLookups {
         Self { store, under_way: 0 }
     }
 
-    /// Asks the store about the send with this ticket, if its turn will need it and the answer will
-    /// hold.
-    pub(super) fn ask(
+    /// Starts a lookup for the request with this ticket, if the request needs one and the result
+    /// would be valid.
+    pub(super) fn request(
         &mut self,
         id: ConversationId,
         slot: &mut CacheSlot,
@@ -78,46 +80,48 @@ impl DedupeLookups {
     ) -> Option<Fetch> {
         let entry = slot.entry.as_ref()?;
         let projected_then = entry.projected();
-        // The first of a queue is always asked for: nothing else would bring it forward.
+        // The head of a queue is exempt from the limit, because nothing else would start its
+        // lookup.
         let is_due = ticket == slot.queue.head_ticket() || self.under_way < LOOKUPS_MAX;
         let queued = slot.queue.get_mut(ticket)?;
         if !entry.covers_since(projected_then)
             || !is_due
-            || !matches!(queued.lookup, Lookup::Unasked)
+            || !matches!(queued.lookup, Lookup::NotStarted)
         {
             return None;
         }
-        let (sender, client_msg_id) = in_doubt(entry, &queued.input.ask)?;
+        let (sender, client_msg_id) = in_doubt(entry, &queued.input.request)?;
         let (sender, client_msg_id) = (sender.clone(), client_msg_id.clone());
-        queued.lookup = Lookup::Asked;
+        queued.lookup = Lookup::InProgress;
         self.under_way += 1;
         metrics::counter!("hearth_dedupe_lookups_total").increment(1);
         let store = self.store.clone();
         Some(Box::pin(async move {
             let seen = retry_forever(|| store.dedupe(id, &sender, &client_msg_id)).await;
-            Fetched::LookedUp(LookedUp { id, ticket, projected_then, seen })
+            Fetched::LookupResult(LookupResult { id, ticket, projected_then, seen })
         }))
     }
 
-    /// The store has answered. A row may stem from a frame that was voided by a later term: then it
-    /// says nothing (R4).
+    /// Handles the result of a lookup. A row from a frame that a later term invalidated is ignored
+    /// (R4).
     pub(super) fn on_answer(
         &mut self,
         slot: Option<&mut CacheSlot>,
-        found: LookedUp,
+        found: LookupResult,
         starts: &Starts,
     ) {
         self.under_way -= 1;
         let Some(slot) = slot else { return };
         let conversation = slot.entry.as_ref().map(|entry| &entry.conversation);
-        let counts = |seen: &Seen| conversation.is_some_and(|known| known.counts(seen, starts));
+        let counts =
+            |seen: &DedupeEntry| conversation.is_some_and(|known| known.counts(seen, starts));
         let lookup = match found.seen {
             Ok(seen) => {
                 let seen = seen.filter(counts);
                 Lookup::Known { seen, projected_then: found.projected_then }
             }
             Err(error) => {
-                tracing::error!(%error, conversation = %found.id, "a dedupe row cannot be read");
+                tracing::error!(%error, conversation = %found.id, "failed to read a deduplication row");
                 Lookup::Failed
             }
         };
@@ -127,39 +131,47 @@ impl DedupeLookups {
     }
 }
 
-/// What the store remembers of a send, if it was asked and its answer still holds; none when it
-/// need not be asked.
+/// Returns the stored deduplication entry for a request, or `None` if there is none or no lookup is
+/// needed.
 ///
 /// # Errors
-/// What is known so far, when the request has to wait.
-pub(super) fn settled(entry: &Entry, ask: &Ask, lookup: Lookup) -> Result<Option<Seen>, Lookup> {
-    if in_doubt(entry, ask).is_none() {
+/// Returns the lookup state if the request must wait, because its result is missing or stale.
+pub(super) fn settled(
+    entry: &Entry,
+    request: &OwnerRequest,
+    lookup: Lookup,
+) -> Result<Option<DedupeEntry>, Lookup> {
+    if in_doubt(entry, request).is_none() {
         return Ok(None);
     }
     match lookup {
         Lookup::Known { seen, projected_then } if entry.covers_since(projected_then) => Ok(seen),
-        Lookup::Known { .. } | Lookup::Unasked => Err(Lookup::Unasked),
-        waits @ (Lookup::Asked | Lookup::Failed) => Err(waits),
+        Lookup::Known { .. } | Lookup::NotStarted => Err(Lookup::NotStarted),
+        waits @ (Lookup::InProgress | Lookup::Failed) => Err(waits),
     }
 }
 
-/// The send of which only the store can say what it became, if the request is about one.
-pub(super) fn in_doubt<'a>(entry: &Entry, ask: &'a Ask) -> Option<(&'a UserId, &'a ClientMsgId)> {
-    match ask {
-        Ask::Command { actor, command, .. } => {
+/// Returns the sender and `client_msg_id` of the request if only the store can determine whether it
+/// is a duplicate.
+pub(super) fn in_doubt<'a>(
+    entry: &Entry,
+    request: &'a OwnerRequest,
+) -> Option<(&'a UserId, &'a ClientMsgId)> {
+    match request {
+        OwnerRequest::Command { actor, command, .. } => {
             let client_msg_id = command.client_msg_id()?;
             let in_doubt = entry.conversation.needs_dedupe_lookup(actor, command);
             in_doubt.then_some((&actor.user, client_msg_id))
         }
-        Ask::Recover { stranded, .. } => {
+        OwnerRequest::Recover { stranded, .. } => {
             let in_doubt = entry.conversation.needs_dedupe_lookup_to_recover(stranded);
             stranded.event.request().filter(|_| in_doubt)
         }
-        Ask::Attach
-        | Ask::Detach
-        | Ask::Query { .. }
-        | Ask::Watch { .. }
-        | Ask::Unwatch { .. }
-        | Ask::Signal { .. } => None,
+        OwnerRequest::Attach
+        | OwnerRequest::Detach
+        | OwnerRequest::Query { .. }
+        | OwnerRequest::Watch { .. }
+        | OwnerRequest::Unwatch { .. }
+        | OwnerRequest::Signal { .. } => None,
     }
 }

@@ -1,8 +1,9 @@
-//! Reads all `client_msg_id`s of a sender once, in the background, after their first
-//! [lookup](super::dedupe_lookup). From then on their sends wait for no read of the store.
+//! Reads all `client_msg_id`s of a sender once, in the background, after that sender's first
+//! [lookup](super::dedupe_lookup). Their later sends then need no store read.
 //!
-//! No request waits for a preload. It must never be taken by a conversation that was loaded anew
-//! since: that one may have sends which the read has not seen.
+//! No request waits for a preload. Its result must never be applied to a conversation that was
+//! reloaded after the read started, because that conversation may contain sends that the read
+//! missed.
 
 use std::sync::Arc;
 
@@ -12,14 +13,15 @@ use wire::{ClientMsgId, ConversationId, UserId};
 
 use super::entry::Entry;
 
-/// Preloads of a shard at once. Full: the sender's next send tries again. A takeover makes all
-/// senders come together, and the store may have lost a datacenter then.
+/// Maximum number of concurrent preloads per shard. At the limit, the preload is retried on the
+/// sender's next send. The limit is low because all senders return together after a takeover, when
+/// the store may have just lost a datacenter.
 const PRELOADS_MAX: usize = 4;
 
-/// An answer of the store.
+/// The result of a preload.
 pub(super) struct Preloaded {
     pub(super) id: ConversationId,
-    /// Only the conversation whose queue has issued it may take the answer.
+    /// The result applies only to the conversation whose queue issued this ticket.
     pub(super) ticket: u64,
     asked: Preload,
     sent: Result<Option<Vec<ClientMsgId>>, StoreError>,
@@ -36,9 +38,9 @@ impl DedupePreloads {
         Self { store, under_way: Vec::new() }
     }
 
-    /// Begins the preload for a sender whose request is in doubt, if one is due. `ticket`: of that
-    /// request.
-    pub(super) fn ask(
+    /// Starts a preload for a sender whose request needs a lookup, if one is due. `ticket`
+    /// identifies that request.
+    pub(super) fn request(
         &mut self,
         entry: &Entry,
         sender: &UserId,
@@ -59,7 +61,8 @@ impl DedupePreloads {
         })
     }
 
-    /// The store has answered. Rows of voided frames do no harm: each costs one lookup.
+    /// Handles the result of a preload. Rows from invalidated frames are harmless: each only costs
+    /// one extra lookup.
     pub(super) fn on_answer(&mut self, entry: Option<&mut Entry>, found: Preloaded) {
         let Preloaded { id, asked, sent, .. } = found;
         self.under_way.retain(|(of, sender)| (of, sender) != (&id, &asked.sender));
@@ -67,7 +70,7 @@ impl DedupePreloads {
         match sent {
             Ok(sent) => entry.conversation.preload(asked, sent.as_deref()),
             Err(error) => {
-                tracing::debug!(%error, conversation = %id, "a preload failed, the next send retries");
+                tracing::debug!(%error, conversation = %id, "deduplication preload failed, retrying on the next send");
             }
         }
     }

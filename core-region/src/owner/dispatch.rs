@@ -1,5 +1,5 @@
-//! One request on one conversation in memory: handed to the part that answers it, or back if it has
-//! to wait. Each part owns its state; this holds nothing of its own.
+//! Routes a request for a loaded conversation to its handler, or returns it if it must wait. Each
+//! handler owns its state, and the dispatcher has none of its own.
 
 use conversation::log::LogFrame;
 use conversation::moving::redirects::Redirect;
@@ -23,7 +23,7 @@ use super::relocation::Relocation;
 use super::watch::{self, Watches};
 use crate::feed::Feed;
 use crate::feed::replay::{self, After};
-use crate::input::{Ask, Input};
+use crate::input::{Input, OwnerRequest};
 use crate::reads::Reads;
 use consumer::Projected;
 
@@ -88,68 +88,78 @@ impl Dispatch {
         }
     }
 
-    /// Whether nothing is decided, or was told, that is not committed.
+    /// Returns whether all decided changes and received receipts are committed.
     pub(super) fn has_committed_all(&self) -> bool {
         self.decider.pending.is_empty() && self.receipts.is_empty()
     }
 
-    /// Does what is asked, or hands it back when it has to wait: for a lookup, for a membership
-    /// change to be committed, for a move to finish, for the projector.
+    /// Serves a request, or returns it if it must wait for a lookup, the commit of a membership
+    /// change, the end of a move, or the projector.
     #[allow(
         clippy::result_large_err,
-        reason = "what has to wait is moved into a queue, and seldom"
+        reason = "the error is rare, and moves the request into a queue"
     )]
     pub(super) fn attempt(
         &mut self,
         entry: &mut Entry,
         queued: QueuedRequest,
     ) -> Result<(), QueuedRequest> {
-        if let Some(rid) = queued.input.ask.rid()
+        if let Some(rid) = queued.input.request.rid()
             && let Some(redirect) = self.relocation.redirect(entry, self.decider.shard)
         {
             return self.redirect(entry, queued, rid, redirect);
         }
-        let QueuedRequest { input: Input { from, ask, bytes, arrived }, lookup } = queued;
-        let waits = |from, ask, lookup| {
-            Err(QueuedRequest { input: Input { from, ask, bytes, arrived }, lookup })
+        let QueuedRequest { input: Input { from, request, bytes, arrived }, lookup } = queued;
+        let waits = |from, request, lookup| {
+            Err(QueuedRequest { input: Input { from, request, bytes, arrived }, lookup })
         };
         let committed = self.decider.pending.committed();
-        match ask {
-            ask @ (Ask::Command { .. } | Ask::Recover { .. }) => {
-                return self.change(entry, Input { from, ask, bytes, arrived }, lookup);
+        match request {
+            request @ (OwnerRequest::Command { .. } | OwnerRequest::Recover { .. }) => {
+                return self.change(entry, Input { from, request, bytes, arrived }, lookup);
             }
-            // Who may read, and who is shown as a member, must be committed.
-            ask @ (Ask::Query { .. } | Ask::Watch { .. }) if !entry.is_membership_committed() => {
-                return waits(from, ask, lookup);
+            // Read authorization and member lists must be based on committed membership.
+            request @ (OwnerRequest::Query { .. } | OwnerRequest::Watch { .. })
+                if !entry.is_membership_committed() =>
+            {
+                return waits(from, request, lookup);
             }
-            // Everyone of the tenant may ask; the gate has seen whose stream it is.
-            Ask::Query { rid, actor, query: Query::Person { user }, .. } => {
+            // Any user of the tenant may read a profile. The gate has verified that this is the
+            // named user's stream.
+            OwnerRequest::Query { rid, actor, query: Query::Person { user }, .. } => {
                 let is_own = actor.is_some_and(|actor| actor.user == user);
                 let person = Box::new(entry.conversation.person().view(is_own));
                 let to = ReplyTo { outbox: from, rid };
                 self.decider.reply(entry, to, Ok(Answer::Person(person)));
             }
-            Ask::Query { rid, query: Query::People { begins, limit }, .. } => {
+            OwnerRequest::Query { rid, query: Query::People { begins, limit }, .. } => {
                 let found = entry.conversation.directory().find(&begins, limit.into());
                 self.decider.reply(entry, ReplyTo { outbox: from, rid }, Ok(Answer::People(found)));
             }
-            Ask::Query { rid, query: Query::Entries { prefix, after, limit }, .. } => {
+            OwnerRequest::Query { rid, query: Query::Entries { prefix, after, limit }, .. } => {
                 let entries = entry.conversation.entries(&prefix, after.as_deref(), limit);
                 self.decider.reply(entry, ReplyTo { outbox: from, rid }, Ok(entries));
             }
-            Ask::Query { rid, actor, conversation, query } => {
+            OwnerRequest::Query { rid, actor, conversation, query } => {
                 let to = ReplyTo { outbox: from, rid };
                 let is_of_receipts = matches!(query, Query::Receipts { .. });
                 let until = if is_of_receipts { self.commit_receipts() } else { committed };
                 let moment = (until, self.decider.now_ms);
                 self.queries.answer(entry, to, (actor, conversation), query, moment);
             }
-            Ask::Watch { rid, users, relayed: true, .. } => {
+            OwnerRequest::Watch { rid, users, relayed: true, .. } => {
                 watch::answer(entry, ReplyTo { outbox: from, rid }, &users);
             }
-            Ask::Watch { rid, conversation, after_ver, users, after_epoch, relayed: false } => {
-                // With multi-region durability what an edge has was acknowledged, and is never
-                // lost.
+            OwnerRequest::Watch {
+                rid,
+                conversation,
+                after_ver,
+                users,
+                after_epoch,
+                relayed: false,
+            } => {
+                // With multi-region durability, every change that an edge has received is
+                // acknowledged and cannot be lost.
                 let epoch =
                     after_epoch.filter(|_| self.decider.shard.durability == Durability::Region);
                 let after = after_ver.map(|ver| After { ver, epoch });
@@ -157,25 +167,25 @@ impl Dispatch {
                 let what = (conversation, after);
                 self.watches.start(&mut self.feed, entry, to, what, &users, committed);
             }
-            Ask::Unwatch { conversation } => self.feed.unwatch(&from, &conversation),
-            Ask::Signal { actor, signal, .. } => {
+            OwnerRequest::Unwatch { conversation } => self.feed.unwatch(&from, &conversation),
+            OwnerRequest::Signal { actor, signal, .. } => {
                 let shard = self.decider.shard;
                 self.receipts.receive(&self.feed, shard, entry, (&actor, &signal));
             }
-            // Seen to before anything waits.
-            Ask::Attach | Ask::Detach => {}
+            // Handled before requests are queued.
+            OwnerRequest::Attach | OwnerRequest::Detach => {}
         }
         Ok(())
     }
 
-    /// Whoever reads receipts finds all that were told before: the next frames take them along.
-    /// Returns the slot behind those frames.
+    /// Schedules all pending receipts for the next frames, so that a receipts query sees every
+    /// receipt received before it. Returns the slot after those frames.
     fn commit_receipts(&mut self) -> Slot {
         let frames = self.receipts.hurry();
         Slot(self.decider.pending.next_launch().0 + frames as u64)
     }
 
-    #[allow(clippy::result_large_err, reason = "as `attempt`")]
+    #[allow(clippy::result_large_err, reason = "see `attempt`")]
     fn redirect(
         &mut self,
         entry: &Entry,
@@ -199,8 +209,8 @@ impl Dispatch {
         }
     }
 
-    /// A request that may change the conversation.
-    #[allow(clippy::result_large_err, reason = "as `attempt`")]
+    /// Serves a request that may change the conversation.
+    #[allow(clippy::result_large_err, reason = "see `attempt`")]
     fn change(
         &mut self,
         entry: &mut Entry,
@@ -208,55 +218,55 @@ impl Dispatch {
         lookup: Lookup,
     ) -> Result<(), QueuedRequest> {
         if matches!(lookup, Lookup::Failed) {
-            refuse_unreadable(input, "what was sent before cannot be read");
+            refuse_unreadable(input, "failed to check whether the request is a duplicate");
             return Ok(());
         }
-        if message_lookup::needed(entry, &input.ask).is_some() {
+        if message_lookup::needed(entry, &input.request).is_some() {
             return Err(QueuedRequest { input, lookup });
         }
-        let seen = match settled(entry, &input.ask, lookup) {
+        let seen = match settled(entry, &input.request, lookup) {
             Ok(seen) => seen,
             Err(lookup) => return Err(QueuedRequest { input, lookup }),
         };
-        let Input { from: outbox, ask, .. } = input;
-        match ask {
-            Ask::Command { rid, actor, command, .. } => {
+        let Input { from: outbox, request, .. } = input;
+        match request {
+            OwnerRequest::Command { rid, actor, command, .. } => {
                 let to = ReplyTo { outbox, rid };
                 self.decider.decide(entry, to, &actor, command, seen.as_ref());
             }
-            Ask::Recover { rid, stranded, first_seq } => {
+            OwnerRequest::Recover { rid, stranded, first_seq } => {
                 let to = ReplyTo { outbox, rid };
                 self.decider.recover(entry, to, &stranded, seen.as_ref(), first_seq);
             }
-            Ask::Attach
-            | Ask::Detach
-            | Ask::Query { .. }
-            | Ask::Watch { .. }
-            | Ask::Unwatch { .. }
-            | Ask::Signal { .. } => {}
+            OwnerRequest::Attach
+            | OwnerRequest::Detach
+            | OwnerRequest::Query { .. }
+            | OwnerRequest::Watch { .. }
+            | OwnerRequest::Unwatch { .. }
+            | OwnerRequest::Signal { .. } => {}
         }
         Ok(())
     }
 
-    /// Asks the store for what the turn of the request with this ticket will need.
+    /// Starts the store reads that the request with this ticket will need.
     pub(super) fn look_up(&mut self, id: ConversationId, slot: &mut CacheSlot, ticket: u64) {
-        self.loader.push(self.lookups.ask(id, slot, ticket));
+        self.loader.push(self.lookups.request(id, slot, ticket));
         let preload = self.preload(slot, ticket);
         self.loader.push(preload);
-        self.loader.push(self.messages.ask(id, slot, ticket));
+        self.loader.push(self.messages.request(id, slot, ticket));
     }
 
     fn preload(&mut self, slot: &mut CacheSlot, ticket: u64) -> Option<Fetch> {
         let entry = slot.entry.as_ref()?;
-        let (sender, _) = in_doubt(entry, &slot.queue.get_mut(ticket)?.input.ask)?;
-        let read = self.preloads.ask(entry, sender, ticket)?;
+        let (sender, _) = in_doubt(entry, &slot.queue.get_mut(ticket)?.input.request)?;
+        let read = self.preloads.request(entry, sender, ticket)?;
         Some(Box::pin(async move { Fetched::Preloaded(read.await) }))
     }
 }
 
-/// Refuses a request about what the store cannot show, now or later.
+/// Rejects a request because data that it needs is permanently unreadable.
 pub(super) fn refuse_unreadable(input: Input, message: &str) {
-    if let Some(rid) = input.ask.rid() {
+    if let Some(rid) = input.request.rid() {
         input.from.reply(rid, Err(Refusal::new(ErrorCode::Internal, message)));
     }
 }

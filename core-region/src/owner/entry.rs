@@ -1,5 +1,5 @@
-//! One conversation in memory: decided up to its last change, with what of that is committed and
-//! what is projected.
+//! A conversation in memory. It includes all decided changes, and tracks which of them are
+//! committed and projected.
 
 use conversation::dedupe::DEDUPE_RECENT;
 use conversation::sequencer::Conversation;
@@ -8,31 +8,33 @@ use wire::command::View;
 use wire::{ConversationKind, Epoch, RegionId, Slot, UserId};
 
 pub(super) struct Entry {
-    /// With everything decided, acknowledged or not.
+    /// The state after all decided changes, including unacknowledged ones.
     pub(super) conversation: Conversation,
     pub(super) committed_seq: u64,
     pub(super) committed_ver: u64,
-    /// Of that change, as clients see it.
+    /// The epoch of the last committed change, as clients see it.
     pub(super) committed_epoch: Epoch,
-    /// The last slot with a change of it in this term.
+    /// The last slot of this term that contains a change to the conversation.
     pub(super) touched: Option<Slot>,
-    /// Last `ver` that may have changed who is in it.
+    /// The last `ver` that may have changed the membership.
     last_membership_ver: u64,
-    /// While there are any, it is not settled who may read.
+    /// While this is not zero, read requests cannot be authorized.
     membership_changes_uncommitted: u32,
-    /// Changes applied since it was loaded, and how many of these are projected.
+    /// The number of changes applied since loading. `projected` counts those that are projected.
     applied: u64,
     projected: u64,
-    /// The last message that is projected.
+    /// The seq of the last projected message.
     projected_seq: u64,
-    /// If it is away, what took it to another shard stands before this slot.
+    /// If the conversation has moved to another shard, the change that moved it is before this
+    /// slot.
     pub(super) away_before: Slot,
-    /// This owner has sent it there.
+    /// Whether this owner moved the conversation to another shard.
     has_left: bool,
 }
 
 impl Entry {
-    /// As it was loaded: all of it committed, before this slot, and projected.
+    /// Creates the entry for a freshly loaded conversation, whose changes are all projected and
+    /// were committed before the slot `committed`.
     pub(super) fn new(conversation: Conversation, committed: Slot) -> Self {
         let projected_seq = conversation.head_seq();
         Self {
@@ -51,7 +53,7 @@ impl Entry {
         }
     }
 
-    /// A change was decided and applied; it goes into this slot.
+    /// Records that a change was decided, applied and assigned to `slot`.
     pub(super) fn note_applied(&mut self, change: &Change, slot: Slot) {
         self.touched = Some(slot);
         self.applied += 1;
@@ -65,7 +67,7 @@ impl Entry {
         }
     }
 
-    /// A change of it was committed.
+    /// Records that a change was committed.
     pub(super) fn note_committed(&mut self, change: &Change) {
         (self.committed_ver, self.committed_epoch) = (change.ver, change.epoch);
         if let Event::Message(message) = &change.event {
@@ -76,7 +78,7 @@ impl Entry {
         }
     }
 
-    /// A change of it was projected.
+    /// Records that a change was projected.
     pub(super) fn note_projected(&mut self, change: &Change) {
         self.projected += 1;
         if let Event::Message(message) = &change.event {
@@ -85,39 +87,40 @@ impl Entry {
         self.conversation.forget_messages(change.ver);
     }
 
-    /// Whether the row of this message is there.
+    /// Returns whether the message with this seq is projected.
     pub(super) fn has_projected(&self, seq: u64) -> bool {
         seq <= self.projected_seq
     }
 
-    /// Of the changes applied since it was loaded, how many are projected.
+    /// Returns how many of the changes applied since loading are projected.
     pub(super) fn projected(&self) -> u64 {
         self.projected
     }
 
-    /// Whether it is committed who may read it.
+    /// Returns whether all membership changes are committed.
     pub(super) fn is_membership_committed(&self) -> bool {
         self.membership_changes_uncommitted == 0
     }
 
-    /// Whether where it is may be told: no lost region can take its last move back
+    /// Returns whether the conversation's location is safe to report, because losing a region
+    /// cannot undo its last move
     /// ([`Location::is_certain`](conversation::moving::Location::is_certain)).
     pub(super) fn is_confirmed(&self) -> bool {
         self.has_left || self.conversation.location().is_certain()
     }
 
-    /// Whether nothing would be lost if it were loaded anew.
+    /// Returns whether all changes are projected, so that reloading would lose nothing.
     pub(super) fn is_settled(&self) -> bool {
         self.applied == self.projected
     }
 
-    /// Whether what the store said of a send still holds, said when `projected_then` changes were
-    /// projected: everything since is in the conversation's own memory.
+    /// Returns whether a deduplication lookup that started when `projected_then` changes were
+    /// projected is still valid. It is if the in-memory window covers all changes since then.
     pub(super) fn covers_since(&self, projected_then: u64) -> bool {
         self.applied - projected_then <= DEDUPE_RECENT as u64
     }
 
-    /// The view with committed heads. Its members are committed when this is called.
+    /// Returns the view with the committed heads. The membership must be committed.
     pub(super) fn view(
         &self,
         region: RegionId,
@@ -128,7 +131,7 @@ impl Entry {
         View { head_seq, head_ver, ..self.conversation.view(region, reader, members_after) }
     }
 
-    /// The outline, if its members may have changed after this `ver`.
+    /// Returns the conversation's outline if its membership may have changed after `after_ver`.
     pub(super) fn outline_after(&self, region: RegionId, after_ver: u64) -> Option<Box<View>> {
         let shown = self.last_membership_ver > after_ver
             && self.conversation.id().kind != ConversationKind::User;

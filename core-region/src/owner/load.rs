@@ -1,11 +1,13 @@
-//! Loads conversations from the projections, a bounded number at once.
+//! Loads conversations from the projections, with bounded concurrency.
 
 use std::collections::{BTreeMap, btree_map};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conversation::sequencer::{Conversation, LoadedConversation, LoadedMessage, Needed, Replayed};
+use conversation::sequencer::{
+    Conversation, LoadedConversation, LoadedMessage, Replayed, RequiredMessage,
+};
 use conversation::shard::Starts;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use store::{Store, StoreError};
@@ -13,59 +15,59 @@ use tokio::sync::Semaphore;
 use wire::limits::CHANNEL_SEGMENTS;
 use wire::{ConversationId, ConversationKind, Durability, ShardId};
 
-use super::dedupe_lookup::LookedUp;
+use super::dedupe_lookup::LookupResult;
 use super::dedupe_preload::Preloaded;
 use super::relocation::PendingOffer;
 use consumer::retry::retry_forever;
 
-/// Changes read at once when a conversation is replayed.
+/// Number of changes per read when a conversation is replayed.
 const CHANGES_MAX: usize = 1_024;
-/// Segments of a channel that are read side by side.
-const SEGMENTS_AT_ONCE: usize = 16;
-/// Pause before an unconfirmed conversation is loaded again.
+/// Maximum number of a channel's segments that are read concurrently.
+const CONCURRENT_SEGMENTS_MAX: usize = 16;
+/// Delay before reloading a conversation whose location is unconfirmed.
 const RELOAD_BACKOFF: Duration = Duration::from_millis(300);
 
-/// A conversation as the store has it.
+/// The result of loading a conversation from the store.
 pub(super) type Loaded = Result<Box<Conversation>, StoreError>;
 
 pub(super) type Fetch = Pin<Box<dyn Future<Output = Fetched> + Send>>;
 
-/// Something read from the store for requests that wait.
+/// The result of a store read that queued requests are waiting for.
 pub(super) enum Fetched {
     Conversation {
         id: ConversationId,
         loaded: Loaded,
     },
-    /// A conversation that is offered to this shard.
+    /// A conversation that another shard offers to transfer to this shard.
     Offered {
         offer: PendingOffer,
         loaded: Loaded,
     },
-    /// A conversation of which it was unconfirmed where it is.
+    /// A conversation that was reloaded because its location was unconfirmed.
     Reloaded {
         id: ConversationId,
         loaded: Loaded,
     },
-    LookedUp(LookedUp),
+    LookupResult(LookupResult),
     Preloaded(Preloaded),
     Message(Box<FoundMessage>),
 }
 
-/// See [`message_lookup`](super::message_lookup).
+/// The result of a [message lookup](super::message_lookup).
 pub(super) struct FoundMessage {
     pub(super) id: ConversationId,
-    pub(super) needed: Needed,
-    /// Of the conversation's messages in memory, when the read began.
+    pub(super) needed: RequiredMessage,
+    /// The generation of the conversation's in-memory messages when the read started.
     pub(super) generation: u64,
     pub(super) loaded: LoadedMessage,
 }
 
-/// What one term reads for its requests.
+/// Runs the store reads that the requests of one term need.
 pub(super) struct Loader {
     store: Arc<dyn Store>,
     shard: ShardId,
     starts: Starts,
-    /// One permit a conversation that is being read.
+    /// One permit per conversation that is being loaded.
     permits: Arc<Semaphore>,
     under_way: FuturesUnordered<Fetch>,
 }
@@ -81,7 +83,7 @@ impl Loader {
         Self { store, shard, starts, permits, under_way: FuturesUnordered::new() }
     }
 
-    /// The next thing that was read; none when nothing is under way. Cancel safe.
+    /// Returns the next completed read, or `None` if no read is in progress. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<Fetched> {
         self.under_way.next().await
     }
@@ -102,7 +104,7 @@ impl Loader {
         self.push(Some(Box::pin(async move { Fetched::Offered { offer, loaded: read.await } })));
     }
 
-    /// In a while.
+    /// Loads the conversation again after [`RELOAD_BACKOFF`].
     pub(super) fn reload(&self, id: ConversationId) {
         let read = self.read(id, RELOAD_BACKOFF);
         self.push(Some(Box::pin(async move { Fetched::Reloaded { id, loaded: read.await } })));
@@ -119,15 +121,16 @@ impl Loader {
             if !after.is_zero() {
                 tokio::time::sleep(after).await;
             }
-            // Never closed.
+            // The semaphore is never closed.
             let _permit = permits.acquire().await;
-            // In a box of its own, so that those who wait for a permit take little memory.
+            // Boxed separately, so that loads that are waiting for a permit use little memory.
             Box::pin(read(&store, id, shard, starts)).await.map(Box::new)
         }
     }
 }
 
-/// Takes no row for true that was lost with a region. `starts`: of `here`, the shard that reads it.
+/// Loads a conversation, ignoring rows from changes that were lost with a region. `starts` are the
+/// term starts of `here`, the shard that loads it.
 async fn read(
     store: &Arc<dyn Store>,
     id: ConversationId,
@@ -139,7 +142,7 @@ async fn read(
     };
     let location = rows.location(id);
     let judge = location.judge();
-    // Of one that is elsewhere only where it is matters.
+    // For a conversation in another shard, only its location matters.
     if location.arrived && judge != here {
         return Ok(Conversation::load(id, rows));
     }
@@ -166,7 +169,7 @@ async fn read(
                 tracing::debug!(
                     conversation = %id,
                     head = conversation.head_ver(),
-                    "replayed: not all of its rows count"
+                    "replayed a conversation because some of its rows are invalid"
                 );
                 return Ok(conversation);
             }
@@ -174,8 +177,8 @@ async fn read(
     }
 }
 
-/// The conversation of these rows, and of a channel's segments. None if a row does not count by
-/// `starts`; without them every row counts.
+/// Builds a conversation from its rows and, for a channel, its segments. Returns `None` if a row is
+/// invalid according to `starts`. Without `starts`, every row is valid.
 async fn from_rows(
     store: &Arc<dyn Store>,
     id: ConversationId,
@@ -189,15 +192,17 @@ async fn from_rows(
     if id.kind != ConversationKind::Channel {
         return Ok(Some(conversation));
     }
-    // No member changes between these reads: its requests wait until it is loaded.
+    // The membership cannot change between these reads, because the conversation's requests wait
+    // until it is loaded.
     let read = |n| retry_forever(move || store.segment(id, n));
-    let mut segments = stream::iter(0..CHANNEL_SEGMENTS).map(read).buffered(SEGMENTS_AT_ONCE);
+    let mut segments =
+        stream::iter(0..CHANNEL_SEGMENTS).map(read).buffered(CONCURRENT_SEGMENTS_MAX);
     while let Some(segment) = segments.next().await.transpose()? {
         if starts.is_some_and(|starts| !segment.counts(conversation.location(), starts)) {
             return Ok(None);
         }
         conversation.load_segment(segment);
-        // The shard's other conversations go on meanwhile.
+        // Yield, so that the shard's other conversations make progress.
         tokio::task::yield_now().await;
     }
     Ok(Some(conversation))

@@ -1,28 +1,29 @@
-//! Messages that are to be edited, deleted, reacted or replied to, read from the projections before
-//! the request is decided. A request in need of one waits in its queue.
+//! Reads the target of an edit, deletion, reaction or reply from the projections before the request
+//! is decided. The request waits in its queue until the message is loaded.
 //!
-//! What is read must hold everything that the conversation's memory does not: the message itself is
-//! projected first ([`Entry::has_projected`]), and changes of it stay in memory until they are.
+//! The read must include everything that is not in the conversation's memory. The message itself is
+//! therefore projected first ([`Entry::has_projected`]), and changes to it stay in memory until
+//! they are projected.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use conversation::sequencer::{LoadedMessage, Needed};
+use conversation::sequencer::{LoadedMessage, RequiredMessage};
 use store::Store;
 use wire::ConversationId;
 
 use super::cache::CacheSlot;
 use super::entry::Entry;
 use super::load::{Fetch, Fetched, FoundMessage};
-use crate::input::Ask;
+use crate::input::OwnerRequest;
 use consumer::Projected;
 use consumer::retry::retry_forever;
 
-/// The lookups of one term.
+/// The message lookups of one term.
 pub(super) struct MessageLookups {
     store: Arc<dyn Store>,
     projected: Projected,
-    under_way: HashSet<(ConversationId, Needed)>,
+    under_way: HashSet<(ConversationId, RequiredMessage)>,
 }
 
 impl MessageLookups {
@@ -30,16 +31,16 @@ impl MessageLookups {
         Self { store, projected, under_way: HashSet::new() }
     }
 
-    /// Asks the store for the message that the request with this ticket needs, if it does. While
-    /// that message is not projected, the projector is hurried: then this is called again.
-    pub(super) fn ask(
+    /// Starts reading the message that the request with this ticket needs, if any. If the message
+    /// is not projected yet, this wakes the projector instead, and is called again afterward.
+    pub(super) fn request(
         &mut self,
         id: ConversationId,
         slot: &mut CacheSlot,
         ticket: u64,
     ) -> Option<Fetch> {
         let entry = slot.entry.as_ref()?;
-        let needed = needed(entry, &slot.queue.get_mut(ticket)?.input.ask)?;
+        let needed = needed(entry, &slot.queue.get_mut(ticket)?.input.request)?;
         if !entry.has_projected(needed.seq) {
             if let Some(touched) = entry.touched {
                 self.projected.want(touched.next());
@@ -54,15 +55,15 @@ impl MessageLookups {
         Some(Box::pin(async move {
             let loaded = retry_forever(|| store.message(id, &needed)).await;
             let loaded = loaded.unwrap_or_else(|error| {
-                // As if it were not there: whatever depends on it is refused.
-                tracing::error!(%error, conversation = %id, seq = needed.seq, "a message cannot be read");
+                // Treat the message as missing, so that requests that depend on it are rejected.
+                tracing::error!(%error, conversation = %id, seq = needed.seq, "failed to read a message from the store");
                 LoadedMessage::default()
             });
             Fetched::Message(Box::new(FoundMessage { id, needed, generation, loaded }))
         }))
     }
 
-    /// The store has answered.
+    /// Handles the result of a lookup.
     pub(super) fn on_answer(&mut self, slot: Option<&mut CacheSlot>, found: FoundMessage) {
         let FoundMessage { id, needed, generation, mut loaded } = found;
         if forgets_reactions() {
@@ -75,23 +76,25 @@ impl MessageLookups {
     }
 }
 
-/// The message that has to be at hand before this request is decided, if it is not.
-pub(super) fn needed(entry: &Entry, ask: &Ask) -> Option<Needed> {
-    match ask {
-        Ask::Command { actor, command, .. } => entry.conversation.needs_message(actor, command),
-        Ask::Recover { stranded, first_seq, .. } => {
+/// Returns the message that must be loaded before the request can be decided, if any.
+pub(super) fn needed(entry: &Entry, request: &OwnerRequest) -> Option<RequiredMessage> {
+    match request {
+        OwnerRequest::Command { actor, command, .. } => {
+            entry.conversation.needs_message(actor, command)
+        }
+        OwnerRequest::Recover { stranded, first_seq, .. } => {
             entry.conversation.needs_message_to_recover(stranded, *first_seq)
         }
-        Ask::Attach
-        | Ask::Detach
-        | Ask::Query { .. }
-        | Ask::Watch { .. }
-        | Ask::Unwatch { .. }
-        | Ask::Signal { .. } => None,
+        OwnerRequest::Attach
+        | OwnerRequest::Detach
+        | OwnerRequest::Query { .. }
+        | OwnerRequest::Watch { .. }
+        | OwnerRequest::Unwatch { .. }
+        | OwnerRequest::Signal { .. } => None,
     }
 }
 
-/// Only in the simulator's test of its own checker: elsewhere a fail point is nothing.
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
 fn forgets_reactions() -> bool {
     fail::fail_point!("reaction-counted-twice", |_| true);
     false

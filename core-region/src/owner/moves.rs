@@ -1,18 +1,19 @@
-//! Drives the moves of a shard: offers each conversation that has left to the owner of the shard
-//! that it goes to (rules M1-M4 of [`conversation::moving`]). It starts from the last owner's
-//! cursor, so whoever owns the shard goes on with a move until it is finished. The owner task asks
-//! it whom it may tell where a conversation is.
+//! Drives the outgoing moves of a shard by offering each departed conversation to the owner of its
+//! target shard (rules M1-M4 of [`conversation::moving`]). It resumes from the previous owner's
+//! cursor, so a move continues across takeovers until it is finished. The owner task consults it
+//! before redirecting requests for a moved conversation.
 //!
 //! For single-region shards, a move is offered only after `MovedOut` has reached every region, and
-//! the offer is repeated until `MovedIn` has too (M5); otherwise losing a region could undo half of
+//! the offer is repeated until `MovedIn` has too (M5). Otherwise losing a region could undo half of
 //! a move.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::log::LogFrame;
 use conversation::moving::{Mover, Offer};
+use parking_lot::{Mutex, MutexGuard};
 use tasks::Tasks;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -25,36 +26,33 @@ use shard_client::{Request, Response, ShardClient, system_actor};
 
 /// The name of the cursor.
 pub(super) const CURSOR: &str = "moves";
-/// Pause before what did not work is tried again.
+/// Delay before a rejected offer is retried.
 const OFFER_BACKOFF: Duration = Duration::from_millis(200);
-/// Pause before a row that cannot be read is tried again.
+/// Delay before an unreadable log row is read again.
 const UNREADABLE_BACKOFF: Duration = Duration::from_secs(5);
 
-/// The owner task's end.
+/// The owner task's handle to the move driver.
 pub(crate) struct Moves {
     shared: Arc<Mutex<Shared>>,
-    news: watch::Receiver<u64>,
+    updates: watch::Receiver<u64>,
 }
 
 struct Shared {
     mover: Mover,
-    /// Somebody waits to be told where a conversation is.
+    /// Whether the owner task is waiting to send a redirect.
     awaited: bool,
 }
 
 impl Moves {
-    /// Starts from the cursor that the last one left.
+    /// Starts the driver from the previous owner's cursor.
     pub(crate) fn start(
         tasks: &Tasks,
         log: CommittedLog,
         watermark: ReplicationWatermark,
         shard_client: ShardClient,
     ) -> Self {
-        let (news_out, news) = watch::channel(0);
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "never holds more than the moves that are open"
-        )]
+        let (updates_out, updates) = watch::channel(0);
+        #[expect(clippy::disallowed_methods, reason = "bounded by the number of moves in progress")]
         let (done_out, done) = mpsc::unbounded_channel();
         let shared =
             Arc::new(Mutex::new(Shared { mover: Mover::new(log.shard, None), awaited: false }));
@@ -70,54 +68,54 @@ impl Moves {
                 count: 0,
                 again_at: None,
                 done_out,
-                news: news_out,
+                updates: updates_out,
             };
             driver.run(done).await;
         });
-        Self { shared, news }
+        Self { shared, updates }
     }
 
-    /// See [`Mover::may_tell`]. When not, [`Moves::news`] says when to ask again.
-    pub(crate) fn may_tell(&self, conversation: &ConversationId, before: Slot) -> bool {
+    /// See [`Mover::may_redirect`]. If this returns `false`, check again when [`Moves::updates`]
+    /// resolves.
+    pub(crate) fn may_redirect(&self, conversation: &ConversationId, before: Slot) -> bool {
         let mut shared = lock(&self.shared);
-        let told = shared.mover.may_tell(conversation, before);
-        shared.awaited |= !told;
-        told
+        let allowed = shared.mover.may_redirect(conversation, before);
+        shared.awaited |= !allowed;
+        allowed
     }
 
-    /// Something is to be told as soon as it may be.
-    pub(crate) fn await_news(&self) {
+    /// Makes [`Moves::updates`] resolve when the driver next makes progress.
+    pub(crate) fn request_update(&self) {
         lock(&self.shared).awaited = true;
     }
 
-    /// Resolves when something that was awaited may be told now. Cancel safe.
-    pub(crate) async fn news(&mut self) {
-        if self.news.changed().await.is_err() {
-            // The driver ends with the core.
+    /// Resolves when a pending redirect may have become possible. Cancel safe.
+    pub(crate) async fn updates(&mut self) {
+        if self.updates.changed().await.is_err() {
+            // The driver stops only when the core does.
             std::future::pending::<()>().await;
         }
     }
 }
 
 fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
-    // The machine's steps do not panic half way.
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
+    shared.lock()
 }
 
 struct Driver {
-    /// As far as the mover has taken.
+    /// Positioned after the last frame that the mover has processed.
     tail: LogTail,
     shard_client: ShardClient,
     watermark: ReplicationWatermark,
     shared: Arc<Mutex<Shared>>,
-    /// Offered and not answered.
+    /// Offers that await a response.
     under_way: BTreeSet<Offer>,
     numbers: BTreeMap<u64, Offer>,
     count: u64,
-    /// After an offer that was refused: when the next are made.
+    /// After a rejected offer, the time at which offers resume.
     again_at: Option<Instant>,
     done_out: mpsc::UnboundedSender<(u64, Response)>,
-    news: watch::Sender<u64>,
+    updates: watch::Sender<u64>,
 }
 
 impl Driver {
@@ -128,8 +126,9 @@ impl Driver {
             self.tail.go_to(Some(Position { epoch: log.epoch, slot }));
         }
         lock(&self.shared).mover = Mover::new(log.shard, Some(self.tail.cursor()));
-        // If the last owner finished every move, the cursor is all that the owner task waits for.
-        self.tell();
+        // If the previous owner finished every move, the owner task was only waiting for the
+        // cursor.
+        self.wake_owner();
         let mut watermark = self.watermark.watermark();
         loop {
             let offers_wait = self.make_offers(*watermark.borrow_and_update());
@@ -152,7 +151,8 @@ impl Driver {
         }
     }
 
-    /// Offers what can be read where it goes. Returns whether there is more, which cannot yet.
+    /// Sends the offers for conversations that their target shard can already read. Returns whether
+    /// other offers are still waiting for replication.
     fn make_offers(&mut self, watermark: Slot) -> bool {
         let (ready, open, next): (Vec<Offer>, usize, Slot) = {
             let mover = &mut lock(&self.shared).mover;
@@ -166,7 +166,7 @@ impl Driver {
                 let Offer { conversation, n, ver, from, to } = *offer;
                 let (number, done) = (self.count, self.done_out.clone());
                 let respond = Box::new(move |response| {
-                    // The term may be over: the next owner offers it again.
+                    // The term may have ended, in which case the next owner repeats the offer.
                     let _ = done.send((number, response));
                 });
                 self.shard_client.send(Request {
@@ -193,12 +193,12 @@ impl Driver {
             Response::Answered(Ok(Answer::TransferAccepted { everywhere: true })) => {
                 tracing::info!(conversation = %offer.conversation, to = %offer.to, n = offer.n, "moved");
                 metrics::counter!("hearth_moves_total").increment(1);
-                lock(&self.shared).mover.taken_in(offer.conversation, offer.n);
-                self.tell();
+                lock(&self.shared).mover.transfer_accepted(offer.conversation, offer.n);
+                self.wake_owner();
             }
             Response::Answered(Ok(Answer::TransferAccepted { everywhere: false })) => {
                 lock(&self.shared).mover.arrived(offer.conversation, offer.n);
-                self.tell();
+                self.wake_owner();
                 self.again_at = Some(Instant::now() + OFFER_BACKOFF);
             }
             Response::Answered(_) | Response::Moved(_) => {
@@ -216,18 +216,19 @@ impl Driver {
     fn take(&mut self, frame: &LogFrame) {
         if self.tail.advance(frame).is_some() {
             lock(&self.shared).mover.take(frame);
-            self.tell();
+            self.wake_owner();
         }
     }
 
-    /// Wakes the owner task, if it waits for news.
-    fn tell(&self) {
+    /// Wakes the owner task if it is waiting for an update.
+    fn wake_owner(&self) {
         if std::mem::take(&mut lock(&self.shared).awaited) {
-            self.news.send_modify(|news| *news += 1);
+            self.updates.send_modify(|updates| *updates += 1);
         }
     }
 
-    /// Takes a page of the log from the store, as much as there is room for.
+    /// Reads a page of the log from the store, and processes as many frames as the mover has
+    /// capacity for.
     async fn catch_up(&mut self) {
         let rows = match self.tail.page().await {
             Page::Rows(rows) => rows,
@@ -237,19 +238,19 @@ impl Driver {
             }
             Page::RebuiltAll => {
                 lock(&self.shared).mover.skip_to(self.tail.cursor());
-                return self.tell();
+                return self.wake_owner();
             }
         };
         for (_, frame) in rows {
-            // What is left of the page is read again.
+            // The rest of the page is read again later.
             if !lock(&self.shared).mover.has_room() {
                 break;
             }
             match frame {
                 Ok(frame) => self.take(&frame),
-                // To go on behind it could leave a conversation nowhere.
+                // Skipping the row could leave a conversation without a shard.
                 Err(error) => {
-                    tracing::error!(%error, "a log row cannot be read, moves wait for it");
+                    tracing::error!(%error, "failed to decode a log row, moves are blocked until it is readable");
                     return tokio::time::sleep(UNREADABLE_BACKOFF).await;
                 }
             }
@@ -263,7 +264,7 @@ impl Driver {
     }
 }
 
-/// Only in the simulator's test of its own checker: elsewhere a fail point is nothing.
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
 fn forgets_moves() -> bool {
     fail::fail_point!("move-forgotten", |_| true);
     false

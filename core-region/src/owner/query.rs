@@ -1,5 +1,5 @@
-//! Answers queries: from the conversation in memory, or by a read of the projections that starts
-//! once these are as far as the log.
+//! Serves queries, either from the conversation in memory or from the projections once they have
+//! caught up with the log.
 
 use conversation::inbox::search::Search;
 use conversation::sequencer::Conversation;
@@ -21,8 +21,8 @@ pub(super) struct Queries {
 }
 
 impl Queries {
-    /// Everything before `committed` is committed, and it is `now_ms`. `actor`: none when an edge
-    /// asks for itself.
+    /// Serves a query. All slots before `committed` are committed, and `now_ms` is the current
+    /// time. `actor` is `None` if an edge queries on its own behalf.
     pub(super) fn answer(
         &self,
         entry: &Entry,
@@ -62,7 +62,7 @@ impl Queries {
                 Read::Changes { conversation, after_ver, limit, head_ver, view }
             }
             Query::Inbox { after, limit } => {
-                let Some(actor) = actor else { return to.reply(Err(only_their_own())) };
+                let Some(actor) = actor else { return to.reply(Err(inbox_needs_user())) };
                 let page = if limit == 0 { LINES_MAX } else { limit.min(INBOX_PAGE_MAX).into() };
                 let (lines, more) = entry.conversation.inbox_lines(after.as_ref(), page);
                 let next = lines.last().filter(|_| more).map(|line| line.conversation);
@@ -72,7 +72,7 @@ impl Queries {
                 Read::Heads { user: actor.user, lines, next, head_ver }
             }
             Query::Recent { after, limit } => {
-                let Some(actor) = actor else { return to.reply(Err(only_their_own())) };
+                let Some(actor) = actor else { return to.reply(Err(inbox_needs_user())) };
                 let limit = usize::from(limit.clamp(1, INBOX_PAGE_MAX));
                 let inbox = entry.conversation.inbox().clone();
                 let search = Search::new(inbox, after, limit);
@@ -84,15 +84,16 @@ impl Queries {
                 return to.reply(Ok(Answer::ConversationCount(count)));
             }
             Query::Receipts { seq } => {
-                let Some(actor) = actor else { return to.reply(Err(only_their_own())) };
+                let Some(actor) = actor else { return to.reply(Err(inbox_needs_user())) };
                 receipts(&entry.conversation, actor.user, seq)
             }
-            // The gate has refused the last; the others wait for what was decided before.
+            // The gate rejects unknown queries. The dispatcher serves the others, after earlier
+            // decisions have been committed.
             Query::Person { .. }
             | Query::People { .. }
             | Query::Entries { .. }
             | Query::Unknown(_) => {
-                let message = "this node does not know queries of this kind";
+                let message = "this node does not support this kind of query";
                 return to.reply(Err(Refusal::new(ErrorCode::UnknownType, message)));
             }
         };
@@ -102,7 +103,8 @@ impl Queries {
     }
 }
 
-/// A channel shows the reader alone, and counts nobody.
+/// Builds the read for a receipts query. In a channel it covers only the reader's own receipts, and
+/// has no read count.
 fn receipts(of: &Conversation, reader: UserId, seq: Option<u64>) -> Read {
     let conversation = of.id();
     if conversation.kind == ConversationKind::Channel {
@@ -111,8 +113,8 @@ fn receipts(of: &Conversation, reader: UserId, seq: Option<u64>) -> Read {
     Read::Receipts { conversation, reader, members: of.members().keys().cloned().collect(), seq }
 }
 
-fn only_their_own() -> Refusal {
-    Refusal::new(ErrorCode::BadRequest, "an inbox is read by its user only")
+fn inbox_needs_user() -> Refusal {
+    Refusal::new(ErrorCode::BadRequest, "an inbox can only be read by its user")
 }
 
 fn readable(conversation: &Conversation, actor: Option<&Actor>) -> Result<(), Refusal> {

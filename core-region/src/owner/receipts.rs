@@ -1,9 +1,9 @@
-//! Receipts of a shard in one term: when they go into the log, and when those who watch are told.
-//! The rules stand in [`conversation::receipts`].
+//! Schedules when the receipts of a shard are committed to the log and announced to watchers during
+//! one term. The rules are in [`conversation::receipts`].
 
 use std::time::Duration;
 
-use conversation::receipts::{Announcer, News, Said, Uncommitted};
+use conversation::receipts::{Announcer, ReceiptUpdate, ReportedReceipt, Uncommitted};
 use tokio::time::Instant;
 use wire::command::Actor;
 use wire::receipt::Receipt;
@@ -13,26 +13,27 @@ use wire::{ConversationId, ShardId};
 use super::entry::Entry;
 use crate::feed::Feed;
 
-/// How long receipts gather before they are committed. An idle shard so has one commit a second for
-/// all that is read there, and a busy one few receipts a frame.
+/// How long receipts are batched before they are committed. An otherwise idle shard commits all its
+/// receipts once per second, and a busy shard has few receipts per frame.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// See [`Announcer`].
-const TELL_INTERVAL: Duration = Duration::from_millis(250);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub(super) struct Receipts {
     uncommitted: Uncommitted,
     announcer: Announcer,
-    /// While some gather.
+    /// The time of the next commit, while receipts are being batched.
     commit_at: Option<Instant>,
-    /// While the announcer is in use.
-    tell_at: Option<Instant>,
-    /// Nobody is told: there is more important work.
+    /// The time of the next announcement, while the announcer is active.
+    announce_at: Option<Instant>,
+    /// Whether announcements are suppressed by load shedding.
     pub(super) are_shed: bool,
 }
 
 impl Receipts {
-    /// Takes a receipt that came from an edge. Other signals are passed on before they come here.
+    /// Handles a receipt from an edge. Other signals are forwarded earlier and never reach this
+    /// function.
     pub(super) fn receive(
         &mut self,
         feed: &Feed,
@@ -44,9 +45,10 @@ impl Receipts {
         if entry.conversation.served_from(shard).is_err() {
             return;
         }
-        let said = Said { read, seq, private };
-        let news = entry.conversation.receive_receipt(actor, said, entry.committed_seq);
-        let Some(News { receipts, signalled, audience }) = news else { return };
+        let reported = ReportedReceipt { read, seq, private };
+        let receipt_update =
+            entry.conversation.receive_receipt(actor, reported, entry.committed_seq);
+        let Some(ReceiptUpdate { receipts, signalled, audience }) = receipt_update else { return };
         for receipt in receipts {
             if !self.uncommitted.add(receipt) {
                 metrics::counter!("hearth_receipts_dropped_total").increment(1);
@@ -55,37 +57,41 @@ impl Receipts {
         let now = Instant::now();
         self.commit_at.get_or_insert(now + COMMIT_INTERVAL);
         if let Some(signalled) = signalled.filter(|_| !self.are_shed) {
-            if let Some(told) = self.announcer.announce(signalled, audience) {
-                feed.signal(told);
+            if let Some(announcement) = self.announcer.announce(signalled, audience) {
+                feed.signal(announcement);
             }
-            self.tell_at.get_or_insert(now + TELL_INTERVAL);
+            self.announce_at.get_or_insert(now + ANNOUNCE_INTERVAL);
         }
     }
 
-    /// Does what is due by now. `at_once`: all that has gathered is to be committed.
+    /// Performs the work that is due. With `at_once`, all batched receipts are committed without
+    /// further delay.
     pub(super) fn tick(&mut self, feed: &Feed, at_once: bool) {
         let now = Instant::now();
         if self.commit_at.is_some_and(|at| at_once || at <= now) {
             self.hurry();
         }
-        if self.tell_at.is_some_and(|at| at <= now) {
+        if self.announce_at.is_some_and(|at| at <= now) {
             self.announcer.next_interval().into_iter().for_each(|signalled| feed.signal(signalled));
-            self.tell_at = self.announcer.is_in_use().then(|| now + TELL_INTERVAL);
+            self.announce_at = self.announcer.is_in_use().then(|| now + ANNOUNCE_INTERVAL);
         }
     }
 
-    /// When [`Receipts::tick`] has something to do; none: not before the next receipt.
+    /// Returns when [`Receipts::tick`] next has work, or `None` if it has none until the next
+    /// receipt.
     pub(super) fn wake_at(&self) -> Option<Instant> {
-        [self.commit_at, self.tell_at].into_iter().flatten().min()
+        [self.commit_at, self.announce_at].into_iter().flatten().min()
     }
 
-    /// Lets all that has gathered go with the next frames, and returns how many of them it takes.
+    /// Releases all batched receipts to the next frames, and returns the number of frames that they
+    /// need.
     pub(super) fn hurry(&mut self) -> usize {
         self.commit_at = None;
         self.uncommitted.release()
     }
 
-    /// Whether some wait for a frame, whatever else it holds.
+    /// Returns whether released receipts are waiting, which requires a frame even if there are no
+    /// changes.
     pub(super) fn is_leaving(&self) -> bool {
         self.uncommitted.is_leaving()
     }
@@ -94,7 +100,7 @@ impl Receipts {
         self.uncommitted.is_empty()
     }
 
-    /// Those that go with the next frame.
+    /// Removes and returns the receipts for the next frame.
     pub(super) fn take(&mut self, moved_out: &[ConversationId]) -> Vec<Receipt> {
         self.uncommitted.take(moved_out)
     }

@@ -1,6 +1,6 @@
-//! Conversations that leave this shard and come to it (rules M1-M6 of [`conversation::moving`]):
-//! redirects of requests, offers of other shards, and what those who watch are told. The rules of
-//! redirects stand in [`conversation::moving::redirects`].
+//! Handles conversations that move out of or into this shard (rules M1-M6 of
+//! [`conversation::moving`]): redirects for requests, transfer offers from other shards, and
+//! notifications for watchers. The rules for redirects are in [`conversation::moving::redirects`].
 
 use std::collections::BTreeSet;
 
@@ -17,13 +17,13 @@ use super::moves::Moves;
 use crate::replication::watermark::ReplicationWatermark;
 use shard_client::system_actor;
 
-/// An offer, and who waits for the answer.
+/// A transfer offer and the destination of its reply.
 pub(super) struct PendingOffer {
     pub(super) offer: Offer,
     pub(super) to: ReplyTo,
 }
 
-/// The relocations of one shard in one term.
+/// The state of the moves into and out of one shard during one term.
 pub(super) struct Relocation {
     moves: Moves,
     watermark: ReplicationWatermark,
@@ -35,38 +35,40 @@ impl Relocation {
         Self { moves, watermark, redirects: Redirects::default() }
     }
 
-    /// What to do with a request for this conversation; none when it is served here.
+    /// Returns how to redirect a request for this conversation, or `None` if it is served here.
     pub(super) fn redirect(&mut self, entry: &Entry, here: ShardId) -> Option<Redirect> {
         let elsewhere = entry.conversation.served_from(here).err()?;
         let id = entry.conversation.id();
-        let may_tell = self.moves.may_tell(&id, entry.away_before);
+        let may_redirect = self.moves.may_redirect(&id, entry.away_before);
         let confirmed = entry.is_confirmed();
-        Some(self.redirects.on_request(id, here, elsewhere, may_tell, confirmed))
+        Some(self.redirects.on_request(id, here, elsewhere, may_redirect, confirmed))
     }
 
     pub(super) fn reloaded(&mut self, id: &ConversationId) {
         self.redirects.reloaded(id);
     }
 
-    /// `MovedOut` was committed, before this slot. Those who watch are told when it has arrived.
+    /// Records that `MovedOut` was committed before the slot `before`. Watchers are notified once
+    /// the conversation has arrived at its new shard.
     pub(super) fn departed(&mut self, id: ConversationId, to: Home, before: Slot) {
         self.redirects.departed(id, to, before);
-        self.moves.await_news();
+        self.moves.request_update();
     }
 
-    /// Resolves when something that was awaited may be told now. Cancel safe.
-    pub(super) async fn news(&mut self) {
-        self.moves.news().await;
+    /// Resolves when a pending redirect may have become possible. Cancel safe.
+    pub(super) async fn updates(&mut self) {
+        self.moves.updates().await;
     }
 
     /// See [`Redirects::look_again`].
     pub(super) fn look_again(&mut self) -> (Vec<(ConversationId, Home)>, BTreeSet<ConversationId>) {
         let moves = &self.moves;
-        self.redirects.look_again(|id, before| moves.may_tell(id, before))
+        self.redirects.look_again(|id, before| moves.may_redirect(id, before))
     }
 
-    /// Answers an offer if the conversation is known to be here. Else it is handed back, to be
-    /// accepted with what the store has: nothing in memory says for certain that it is not here.
+    /// Replies to an offer if the conversation is known to be in this shard. Otherwise returns the
+    /// offer, which must then be decided on the state in the store, because memory alone cannot
+    /// prove that the conversation is not here.
     pub(super) fn answer_if_here(
         &mut self,
         decider: &mut Decider,
@@ -85,8 +87,8 @@ impl Relocation {
         None
     }
 
-    /// Accepts what was offered and loaded, unless it is here by now. `entry`: what was in memory
-    /// of it, which is replaced.
+    /// Accepts an offered conversation after it has been loaded, unless it has arrived in the
+    /// meantime. `entry` is its previous in-memory state, which is replaced.
     pub(super) fn accept(
         &mut self,
         decider: &mut Decider,
@@ -107,8 +109,8 @@ impl Relocation {
         decider.reply(entry, to, outcome);
     }
 
-    /// The answer to an offer of what is here: whether its arrival is everywhere already, if that
-    /// does not come with the acknowledgement (M5).
+    /// Adds to the reply to an accepted offer whether the arrival has been replicated to every
+    /// region, for shards where the acknowledgement does not imply that (M5).
     fn with_replication(&mut self, entry: &Entry, offer: Offer, answer: Answer) -> Answer {
         let Answer::TransferAccepted { everywhere: false } = answer else { return answer };
         let before = entry.touched.map_or(entry.away_before, Slot::next);

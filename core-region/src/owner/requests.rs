@@ -1,5 +1,6 @@
-//! The requests of a shard: each goes into its conversation's queue and is served in order, at once
-//! if nothing stands before it. The rules of one queue stand in [`conversation::request_queue`].
+//! Queues the requests of a shard per conversation and serves them in order. A request is served
+//! immediately if nothing is ahead of it. The rules of a queue are in
+//! [`conversation::request_queue`].
 
 use std::collections::VecDeque;
 
@@ -16,15 +17,15 @@ use crate::input::Input;
 use wire::ErrorCode;
 use wire::command::Refusal;
 
-/// Requests of one conversation that are served before the others have their turn.
+/// Maximum number of requests served for one conversation before moving on to the next.
 const REQUESTS_PER_TURN: usize = 16;
 
-/// All requests of one term that wait, with the conversations they are about.
+/// The queued requests of one term, and their conversations.
 pub(super) struct Requests {
     pub(super) cache: ConversationCache,
-    /// Conversations whose first request can be looked at again.
+    /// Conversations whose first request may be ready to be served.
     runnable: VecDeque<ConversationId>,
-    /// The same of user streams. Their turn is after the others'.
+    /// Like `runnable`, for user streams, which have lower priority.
     runnable_streams: VecDeque<ConversationId>,
     waiting: usize,
 }
@@ -35,16 +36,16 @@ impl Requests {
         Self { cache, runnable, runnable_streams, waiting: 0 }
     }
 
-    /// Requests that wait in all conversations.
+    /// Returns the number of queued requests across all conversations.
     pub(super) fn waiting(&self) -> usize {
         self.waiting
     }
 
-    /// A request on this conversation came.
-    #[allow(clippy::result_large_err, reason = "a request that has to wait moves into its queue")]
+    /// Serves or queues a new request for a conversation.
+    #[allow(clippy::result_large_err, reason = "the error moves the request into its queue")]
     pub(super) fn arrive(&mut self, id: ConversationId, input: Input, dispatch: &mut Dispatch) {
         let pending = &dispatch.decider.pending;
-        let is_note = id.kind == ConversationKind::User && input.ask.is_command();
+        let is_note = id.kind == ConversationKind::User && input.request.is_command();
         let is_held = if is_note { !pending.has_room_for_notes() } else { pending.is_backed_up() };
         let (slot, is_known) = self.cache.slot(id);
         if !is_known {
@@ -66,7 +67,8 @@ impl Requests {
         }
     }
 
-    /// An offer of another shard came. It is answered, or what the store has is read first.
+    /// Handles a transfer offer from another shard. Replies directly if possible, and otherwise
+    /// loads the conversation first.
     pub(super) fn offered(&mut self, offer: PendingOffer, dispatch: &mut Dispatch) {
         let entry = self.cache.entry(&offer.offer.conversation).map(|entry| &*entry);
         let Dispatch { relocation, decider, loader, .. } = dispatch;
@@ -83,8 +85,8 @@ impl Requests {
         }
     }
 
-    /// Serves those that need not wait any more, some of each conversation in turn, until a full
-    /// frame waits; then those of user streams, until they have their share of the frame.
+    /// Serves ready requests round-robin across conversations until a frame is full. Then serves
+    /// the requests of user streams until they have used their share of the frame.
     pub(super) fn serve_runnable(&mut self, dispatch: &mut Dispatch) {
         while !dispatch.decider.pending.is_backed_up()
             && let Some(id) = self.runnable.pop_front()
@@ -98,7 +100,7 @@ impl Requests {
         }
     }
 
-    #[allow(clippy::result_large_err, reason = "a request that has to wait moves into its queue")]
+    #[allow(clippy::result_large_err, reason = "the error moves the request into its queue")]
     fn serve_some(
         &mut self,
         id: ConversationId,
@@ -120,10 +122,10 @@ impl Requests {
         if is_listed {
             self.list_of(id).push_back(id);
         }
-        self.cache.forget_nothing(&id);
+        self.cache.remove_if_nonexistent(&id);
     }
 
-    /// Something has been read from the store.
+    /// Handles a completed store read.
     pub(super) fn on_fetched(&mut self, fetched: Fetched, dispatch: &mut Dispatch) {
         let id = match fetched {
             Fetched::Conversation { id, loaded } => {
@@ -139,7 +141,7 @@ impl Requests {
                 self.on_reloaded(id, loaded, dispatch);
                 id
             }
-            Fetched::LookedUp(found) => {
+            Fetched::LookupResult(found) => {
                 let id = found.id;
                 let slot = self.cache.peek(&id);
                 dispatch.lookups.on_answer(slot, found, &dispatch.decider.starts);
@@ -164,7 +166,7 @@ impl Requests {
     fn on_loaded(&mut self, id: ConversationId, loaded: Loaded, dispatch: &mut Dispatch) {
         let Some(slot) = self.cache.peek(&id) else { return };
         match loaded {
-            // It was accepted from another shard meanwhile.
+            // The conversation was transferred from another shard during the load.
             Ok(_) if slot.entry.is_some() => {}
             Ok(conversation) => {
                 let committed = dispatch.decider.pending.committed();
@@ -174,20 +176,21 @@ impl Requests {
                 }
             }
             Err(error) => {
-                tracing::error!(%error, conversation = %id, "a conversation cannot be read");
+                tracing::error!(%error, conversation = %id, "failed to load a conversation");
                 self.waiting -= slot.queue.len();
                 for request in slot.queue.drain() {
-                    refuse_unreadable(request.input, "the conversation cannot be read");
+                    refuse_unreadable(request.input, "failed to load the conversation");
                 }
                 self.cache.forget(&id);
             }
         }
     }
 
-    /// A conversation that was offered has been read.
+    /// Handles the completed load of an offered conversation.
     fn on_offered(&mut self, offer: PendingOffer, loaded: Loaded, dispatch: &mut Dispatch) {
         let id = offer.offer.conversation;
-        // One of which nothing is here was never created.
+        // An empty result means that the conversation was never created, as far as this region can
+        // see.
         let Some(loaded) = loaded.ok().filter(|loaded| loaded.head_ver() > 0) else {
             return offer.to.reply(Err(Refusal::new(
                 ErrorCode::HomeUnavailable,
@@ -202,7 +205,7 @@ impl Requests {
         }
     }
 
-    /// A conversation has been read again, because it was unconfirmed where it is.
+    /// Handles the completed reload of a conversation whose location was unconfirmed.
     fn on_reloaded(&mut self, id: ConversationId, loaded: Loaded, dispatch: &mut Dispatch) {
         dispatch.relocation.reloaded(&id);
         let committed = dispatch.decider.pending.committed();
@@ -215,7 +218,7 @@ impl Requests {
         }
     }
 
-    /// What this conversation's requests wait for may be there.
+    /// Schedules a conversation whose queued requests may now be ready.
     pub(super) fn make_runnable(&mut self, id: ConversationId) {
         if let Some(slot) = self.cache.peek(&id)
             && slot.queue.list()

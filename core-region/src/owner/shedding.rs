@@ -1,63 +1,63 @@
-//! What the owner of a shard leaves undone while requests wait long for their turn. The rule is
+//! Load shedding in the owner of a shard while the queueing delay is high. The rules are in
 //! [`limits::overload`].
 //!
-//! Typing is dropped. Receipts are committed, and nobody is told of them. Pages and searches that
-//! users ask for are refused; what edges need to bring messages is read. Messages are refused only
-//! when the [backlog](super::backlog) is full: a log that stands still for seconds, as in a takeover,
-//! is no overload.
+//! Typing signals are dropped. Receipts are committed but not announced. Pages and searches
+//! requested by users are rejected, while the reads that edges need to deliver messages are still
+//! served. Messages are rejected only when the [backlog](super::backlog) is full, because a log
+//! that stalls for a few seconds, as in a takeover, is not an overload.
 
 use limits::overload::{Overload, Work};
 use tokio::time::Instant;
 use wire::command::{Query, Refusal};
 use wire::{ErrorCode, ShardId};
 
-use crate::input::{Ask, Input};
+use crate::input::{Input, OwnerRequest};
 
 const ORDER: &[Work] = &[Work::Typing, Work::Receipts, Work::Reads];
-/// Whoever is refused may come again after so long.
+/// Retry delay suggested with a rejection.
 const RETRY_MS: u64 = 1_000;
 
-/// See the module.
+/// The load shedding state of one shard.
 pub(super) struct Shedding {
     shard: ShardId,
     begun: Instant,
     overload: Overload,
-    /// How many kinds were shed when others were told last.
-    told: usize,
-    figure: metrics::Gauge,
+    /// The number of kinds of work that were being shed at the last reported change.
+    reported: usize,
+    gauge: metrics::Gauge,
 }
 
 impl Shedding {
     pub(super) fn new(shard: ShardId) -> Self {
-        let figure = metrics::gauge!("hearth_shard_shed_kinds", "shard" => shard.to_string());
+        let gauge = metrics::gauge!("hearth_shard_shed_kinds", "shard" => shard.to_string());
         let (begun, overload) = (Instant::now(), Overload::new(ORDER, 0));
-        Self { shard, begun, overload, told: 0, figure }
+        Self { shard, begun, overload, reported: 0, gauge }
     }
 
     fn ms_of(&self, now: Instant) -> u64 {
         u64::try_from((now - self.begun).as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// A request has its turn.
+    /// Records the queueing delay of a request that is about to be served.
     pub(super) fn served(&mut self, input: &Input) {
         let now = Instant::now();
         self.overload.waited(now - input.arrived, self.ms_of(now));
     }
 
-    /// No request waits.
+    /// Records that no request is queued.
     pub(super) fn idle(&mut self) {
         self.overload.idle(self.ms_of(Instant::now()));
         self.report();
     }
 
-    /// What is shed now, if that has changed.
+    /// Returns the kinds of work being shed, if they changed since the last call.
     pub(super) fn take_change(&mut self) -> Option<&'static [Work]> {
         let shed = self.overload.shed();
-        if self.told == shed.len() {
+        if self.reported == shed.len() {
             return None;
         }
-        self.told = shed.len();
-        self.figure.set(shed.len() as f64);
+        self.reported = shed.len();
+        self.gauge.set(shed.len() as f64);
         self.report();
         Some(shed)
     }
@@ -69,9 +69,9 @@ impl Shedding {
         let shed = self.overload.shed();
         let (shard, delay_ms) = (self.shard, self.overload.delay().as_millis());
         if shed.is_empty() {
-            tracing::info!(%shard, delay_ms, "requests do not wait any more, nothing is shed");
+            tracing::info!(%shard, delay_ms, "queueing delay is back to normal, stopped shedding load");
         } else {
-            tracing::warn!(%shard, delay_ms, ?shed, "requests wait too long, shedding some of them");
+            tracing::warn!(%shard, delay_ms, ?shed, "queueing delay is too high, shedding load");
         }
     }
 
@@ -79,14 +79,14 @@ impl Shedding {
         self.overload.shed().contains(&work)
     }
 
-    /// Answers a request that is shed. Returns any other.
+    /// Rejects the request if it is being shed, and otherwise returns it.
     pub(super) fn pass(&self, input: Input) -> Option<Input> {
-        if !(is_read(&input.ask) && self.sheds(Work::Reads)) {
+        if !(is_read(&input.request) && self.sheds(Work::Reads)) {
             return Some(input);
         }
-        if let Some(rid) = input.ask.rid() {
+        if let Some(rid) = input.request.rid() {
             metrics::counter!("hearth_requests_shed_total").increment(1);
-            let why = "requests wait too long in this conversation's shard; wait";
+            let why = "this conversation's shard is overloaded; try again later";
             let refusal = Refusal::new(ErrorCode::Overloaded, why);
             input.from.reply(rid, Err(Refusal { retry_after_ms: Some(RETRY_MS), ..refusal }));
         }
@@ -96,14 +96,14 @@ impl Shedding {
 
 impl Drop for Shedding {
     fn drop(&mut self) {
-        self.figure.set(0.0);
+        self.gauge.set(0.0);
     }
 }
 
-/// Whether a user wants to look at something. Without their name, and without notes, an edge brings
-/// a session what it has missed.
-fn is_read(ask: &Ask) -> bool {
-    let Ask::Query { actor: Some(_), query, .. } = ask else { return false };
+/// Returns whether this is a read that a user initiated. A query without an actor, or for history
+/// without annotations, is an edge backfilling a session.
+fn is_read(request: &OwnerRequest) -> bool {
+    let OwnerRequest::Query { actor: Some(_), query, .. } = request else { return false };
     match query {
         Query::History { notes, .. } => *notes,
         Query::Changes { .. }
@@ -111,7 +111,7 @@ fn is_read(ask: &Ask) -> bool {
         | Query::Receipts { .. }
         | Query::Thread { .. }
         | Query::People { .. } => true,
-        // Of the conversation in memory, and needed to begin a session.
+        // These are served from memory and are needed to start a session.
         Query::View { .. }
         | Query::Inbox { .. }
         | Query::ConversationCount
@@ -134,7 +134,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::outbox::{Out, Outbox};
+    use crate::outbox::{Outbox, Outgoing};
 
     const SHARD: ShardId =
         ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
@@ -147,16 +147,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn while_requests_wait_long_users_get_no_pages_and_all_else_is_served() {
+    async fn under_overload_user_pages_are_rejected_and_other_requests_are_served() {
         let stream = Arc::new(Outbox::new("r1/edge/1".parse().unwrap(), 99, 99));
-        let arrives = |ask| Input::new(stream.clone(), ask, 20);
+        let arrives = |request| Input::new(stream.clone(), request, 20);
         let changes = |actor| {
             let query = Query::Changes { after_ver: 0, limit: 9 };
-            arrives(Ask::Query { rid: 7, actor, conversation: CONVERSATION, query })
+            arrives(OwnerRequest::Query { rid: 7, actor, conversation: CONVERSATION, query })
         };
         let draft = Draft::text(ClientMsgId::new("m").unwrap(), "tea?");
         let command = UserCommand::Send(draft).into();
-        let send = Ask::Command { rid: 8, actor: ann(), conversation: CONVERSATION, command };
+        let send =
+            OwnerRequest::Command { rid: 8, actor: ann(), conversation: CONVERSATION, command };
         let mut shedding = Shedding::new(SHARD);
         for _ in ORDER {
             let late = changes(None);
@@ -167,12 +168,13 @@ mod tests {
         assert!(shedding.pass(changes(Some(ann()))).is_none());
         let mut answers = VecDeque::new();
         stream.take(&mut answers).await;
-        let [Out::Reply { rid: 7, outcome: Err(refusal), .. }] = answers.make_contiguous() else {
+        let [Outgoing::Reply { rid: 7, outcome: Err(refusal), .. }] = answers.make_contiguous()
+        else {
             panic!("{answers:?}");
         };
         assert_eq!(refusal.code, ErrorCode::Overloaded);
         assert!(refusal.retry_after_ms.is_some());
-        assert!(shedding.pass(changes(None)).is_some(), "a session catches up");
+        assert!(shedding.pass(changes(None)).is_some(), "backfill is still served");
         assert!(shedding.pass(arrives(send)).is_some());
         tokio::time::advance(Duration::from_secs(10)).await;
         shedding.idle();

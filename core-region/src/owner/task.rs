@@ -1,4 +1,4 @@
-//! The select loop of one shard in one term. See [`crate::owner`].
+//! The event loop of one shard during one term. See [`crate::owner`].
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::backlog::Backlog;
 use super::cache::ConversationCache;
 use super::commit::batch::InFlight;
 use super::commit::committed::Committed;
-use super::commit::pipeline::{self, AppendAnswer, FenceAnswer, Launch, Pipeline};
+use super::commit::pipeline::{self, AppendResult, FenceResult, Launch, Pipeline};
 use super::decide::ReplyTo;
 use super::dispatch::Dispatch;
 use super::moves::Moves;
@@ -28,9 +28,9 @@ use super::relocation::{PendingOffer, Relocation};
 use super::requests::Requests;
 use super::shedding::Shedding;
 use super::trimmer::Trimmer;
-use super::{Ended, OwnerOptions, ShutdownNotice};
+use super::{OwnerOptions, ShutdownNotice, TermEnd};
 use crate::feed::replay;
-use crate::input::{Ask, Input};
+use crate::input::{Input, OwnerRequest};
 use crate::limits::Limits;
 use crate::projector::Projector;
 use crate::replication::watermark::ReplicationWatermark;
@@ -38,10 +38,10 @@ use crate::status::Progress;
 use consumer::log_tail::Publisher;
 use consumer::runner;
 
-/// Requests taken from the queue in one turn.
-const INPUTS_AT_ONCE: usize = 256;
+/// Maximum number of requests taken from the queue per iteration.
+const INPUTS_PER_ITERATION: usize = 256;
 
-/// One shard in one term.
+/// The task that serves one shard for one term.
 pub(crate) struct OwnerTask {
     inputs: mpsc::Receiver<Input>,
     backlog: Backlog,
@@ -57,7 +57,7 @@ pub(crate) struct OwnerTask {
 }
 
 impl OwnerTask {
-    /// Begins the term, whose tail is projected.
+    /// Starts a term. The tail of the log must already be projected.
     pub(crate) fn begin(options: OwnerOptions, term: &Term, inputs: mpsc::Receiver<Input>) -> Self {
         let OwnerOptions { shard, store, limits, tasks, progress, .. } = &options;
         let region = options.node.region;
@@ -84,7 +84,7 @@ impl OwnerTask {
         Trimmer::start(tasks, &log, &options);
         let (observer, window) = (progress.clone(), limits.consumer_frames_open);
         runner::start(&options.consumers, &log, &options.shard_client, observer, window, tasks);
-        let (replays, replayed) = mpsc::channel(INPUTS_AT_ONCE);
+        let (replays, replayed) = mpsc::channel(INPUTS_PER_ITERATION);
         let relocation = Relocation::new(moves, watermark);
         let dispatch = Dispatch::new(&options, term, relocation, projected.clone(), replays);
         let OwnerOptions { shard, store, limits, progress, wall_clock, timed_lease, .. } = options;
@@ -105,11 +105,14 @@ impl OwnerTask {
         }
     }
 
-    /// Serves until another owner is met, or until `drain` resolves and everything decided is
-    /// committed and projected. Dropped, it leaves the shard as a crash would.
-    pub(crate) async fn run(mut self, drain: impl Future<Output = ()>) -> (Ended, ShutdownNotice) {
+    /// Serves the shard until another owner is detected, or until `drain` resolves and all decided
+    /// changes are committed and projected. Dropping the future is equivalent to a crash.
+    pub(crate) async fn run(
+        mut self,
+        drain: impl Future<Output = ()>,
+    ) -> (TermEnd, ShutdownNotice) {
         tokio::pin!(drain);
-        let mut arrived = Vec::with_capacity(INPUTS_AT_ONCE);
+        let mut arrived = Vec::with_capacity(INPUTS_PER_ITERATION);
         let mut draining = false;
         let mut idle = tokio::time::interval(self.limits.idle_fence_every);
         idle.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -122,13 +125,13 @@ impl OwnerTask {
             }
             let wake = match self.launch(draining) {
                 Ok(wake) => wake,
-                Err(stopped) => break Ended::Fenced(stopped),
+                Err(stopped) => break TermEnd::Fenced(stopped),
             };
             if let Err(stopped) = self.on_clock() {
-                break Ended::Fenced(stopped);
+                break TermEnd::Fenced(stopped);
             }
             if draining && self.dispatch.has_committed_all() {
-                break Ended::Drained(self.pipeline.release());
+                break TermEnd::Drained(self.pipeline.release());
             }
             let reading = !draining && !self.backlog.is_full();
             let wake = [wake, self.dispatch.receipts.wake_at()].into_iter().flatten().min();
@@ -143,16 +146,16 @@ impl OwnerTask {
                     Ok(())
                 }
                 () = self.committed.projected() => { self.on_projected(); Ok(()) }
-                () = self.dispatch.relocation.news() => { self.on_moved(); Ok(()) }
+                () = self.dispatch.relocation.updates() => { self.on_moved(); Ok(()) }
                 Some(done) = self.replayed.recv() => {
                     self.dispatch.feed.replayed(&done);
                     Ok(())
                 }
                 () = &mut drain, if !draining => { draining = true; Ok(()) }
-                open = self.inputs.recv_many(&mut arrived, INPUTS_AT_ONCE), if reading => {
-                    // All senders are dropped only with the intake: then no stream is left.
+                open = self.inputs.recv_many(&mut arrived, INPUTS_PER_ITERATION), if reading => {
+                    // All senders are dropped only when the intake stops, so no stream is left.
                     draining |= open == 0;
-                    // An idle owner has slept since it read the clock.
+                    // An idle owner may have slept since it last read the clock.
                     self.dispatch.decider.now_ms = self.wall_clock.unix_ms();
                     arrived.drain(..).for_each(|input| self.take(input));
                     Ok(())
@@ -168,10 +171,10 @@ impl OwnerTask {
                 () = std::future::ready(()), if more => Ok(()),
             };
             if let Err(stopped) = turn {
-                break Ended::Fenced(stopped);
+                break TermEnd::Fenced(stopped);
             }
         };
-        if matches!(ended, Ended::Drained(_)) {
+        if matches!(ended, TermEnd::Drained(_)) {
             self.committed.finish().await;
             self.progress.projected(self.dispatch.decider.pending.committed());
         }
@@ -179,8 +182,8 @@ impl OwnerTask {
         (ended, ShutdownNotice { streams, inputs: self.inputs })
     }
 
-    /// Whether more may be taken in: no full frame waits, and neither too many requests nor too
-    /// many changes.
+    /// Returns whether more requests can be accepted: no full frame is waiting, and queued requests
+    /// and unprojected changes are below their limits.
     fn has_room(&self) -> bool {
         let pending = &self.dispatch.decider.pending;
         !pending.is_backed_up()
@@ -189,8 +192,8 @@ impl OwnerTask {
                 < 2 * self.limits.changes_unprojected
     }
 
-    /// Sends what is gathered on its way to the log. Returns when to look again, if time alone will
-    /// allow more.
+    /// Launches pending frames to the log. If pacing delays a frame, returns the time at which to
+    /// try again.
     fn launch(&mut self, at_once: bool) -> Result<Option<Instant>, Stopped> {
         let Dispatch { decider, feed, receipts, .. } = &mut self.dispatch;
         receipts.tick(feed, at_once);
@@ -213,11 +216,11 @@ impl OwnerTask {
         Ok(None)
     }
 
-    /// Serves what need not wait any more, then those whose turn it is. Returns whether there are
-    /// more of them.
+    /// Serves queued requests that have become ready, then requests from the backlog. Returns
+    /// whether the backlog may have more that can be served now.
     fn serve_waiting(&mut self) -> bool {
         self.requests.serve_runnable(&mut self.dispatch);
-        for _ in 0..INPUTS_AT_ONCE {
+        for _ in 0..INPUTS_PER_ITERATION {
             if !self.has_room() {
                 return false;
             }
@@ -227,26 +230,27 @@ impl OwnerTask {
         true
     }
 
-    /// Something came in: served at once if there is room and nobody waits for it.
+    /// Handles a new input. A request is served immediately if there is capacity and the backlog is
+    /// empty.
     fn take(&mut self, input: Input) {
         let Some(input) = self.shedding.pass(input) else { return };
-        match input.ask {
-            Ask::Attach => self.dispatch.feed.attach(input.from),
-            Ask::Detach => {
+        match input.request {
+            OwnerRequest::Attach => self.dispatch.feed.attach(input.from),
+            OwnerRequest::Detach => {
                 self.dispatch.feed.detach(&input.from);
                 self.backlog.forget(&input.from);
             }
-            Ask::Signal { actor, conversation, signal }
+            OwnerRequest::Signal { actor, conversation, signal }
                 if !matches!(signal, Signal::Receipt { .. }) =>
             {
                 self.signal(actor, conversation, signal);
             }
-            Ask::Command { .. }
-            | Ask::Signal { .. }
-            | Ask::Recover { .. }
-            | Ask::Query { .. }
-            | Ask::Watch { .. }
-            | Ask::Unwatch { .. } => {
+            OwnerRequest::Command { .. }
+            | OwnerRequest::Signal { .. }
+            | OwnerRequest::Recover { .. }
+            | OwnerRequest::Query { .. }
+            | OwnerRequest::Watch { .. }
+            | OwnerRequest::Unwatch { .. } => {
                 if self.backlog.is_empty() && self.has_room() {
                     self.arrive(input);
                 } else {
@@ -256,17 +260,17 @@ impl OwnerTask {
         }
     }
 
-    /// Requests that wait, for whatever.
+    /// Returns the number of requests in the backlog and in the conversation queues.
     fn waiting(&self) -> usize {
         self.backlog.len() + self.requests.waiting()
     }
 
     fn arrive(&mut self, input: Input) {
         self.shedding.served(&input);
-        let id = match &input.ask {
-            // Taken before.
-            Ask::Attach | Ask::Detach => return,
-            Ask::Command { rid, conversation, command, .. } => {
+        let id = match &input.request {
+            // Already handled in `take`.
+            OwnerRequest::Attach | OwnerRequest::Detach => return,
+            OwnerRequest::Command { rid, conversation, command, .. } => {
                 if let Command::Mesh(MeshCommand::AcceptTransfer { n, ver, from }) = *command {
                     let to = self.dispatch.decider.shard;
                     let offer = Offer { conversation: *conversation, n, ver, from, to };
@@ -279,13 +283,14 @@ impl OwnerTask {
                 }
                 *conversation
             }
-            Ask::Query { conversation, .. }
-            | Ask::Watch { conversation, .. }
-            | Ask::Unwatch { conversation } => *conversation,
-            Ask::Recover { stranded, .. } => stranded.conversation,
-            // A receipt may have its conversation loaded. It needs no order, so it waits for nothing
-            // else: behind a conversation that moves, receipts would fill the shard.
-            Ask::Signal { actor, conversation, signal } => {
+            OwnerRequest::Query { conversation, .. }
+            | OwnerRequest::Watch { conversation, .. }
+            | OwnerRequest::Unwatch { conversation } => *conversation,
+            OwnerRequest::Recover { stranded, .. } => stranded.conversation,
+            // A receipt may wait for its conversation to load. It needs no ordering, so it waits
+            // for nothing else. Otherwise receipts queued behind a moving conversation would fill
+            // the shard.
+            OwnerRequest::Signal { actor, conversation, signal } => {
                 if let Some(entry) = self.requests.cache.entry(conversation) {
                     let Dispatch { receipts, feed, decider, .. } = &mut self.dispatch;
                     return receipts.receive(feed, decider.shard, entry, (actor, signal));
@@ -296,7 +301,8 @@ impl OwnerTask {
         self.requests.arrive(id, input, &mut self.dispatch);
     }
 
-    /// Passes a signal on at once, or drops it: it waits for nothing, and loads nothing.
+    /// Forwards a signal immediately or drops it. A signal is never queued and never loads a
+    /// conversation.
     fn signal(&mut self, actor: Actor, conversation: ConversationId, signal: Signal) {
         if self.shedding.sheds(Work::Typing) {
             metrics::counter!("hearth_signals_shed_total").increment(1);
@@ -312,7 +318,7 @@ impl OwnerTask {
         }
     }
 
-    /// A move of some conversation is finished, or more is known of it.
+    /// Handles the progress or completion of a move.
     fn on_moved(&mut self) {
         let (arrived, waiting) = self.dispatch.relocation.look_again();
         for (id, home) in arrived {
@@ -323,17 +329,18 @@ impl OwnerTask {
         }
     }
 
-    /// Nobody waits for a store that says that it takes nothing.
-    fn on_append(&mut self, append: AppendAnswer) -> Result<(), Stopped> {
+    /// Handles the result of an append. If the store is rejecting writes, fails the pending replies
+    /// instead of letting them wait.
+    fn on_append(&mut self, append: AppendResult) -> Result<(), Stopped> {
         let has_failed = append.has_failed();
         self.pipeline.on_append(append)?;
         if has_failed && let Some(refusal) = self.pipeline.refusal() {
-            self.dispatch.decider.pending.give_up_waiting(&refusal);
+            self.dispatch.decider.pending.fail_pending_replies(&refusal);
         }
         Ok(())
     }
 
-    fn on_fence(&mut self, read: FenceAnswer) -> Result<(), Stopped> {
+    fn on_fence(&mut self, read: FenceResult) -> Result<(), Stopped> {
         let acknowledged = self.pipeline.on_fence(read)?;
         self.acknowledge(acknowledged);
         Ok(())
@@ -352,7 +359,8 @@ impl OwnerTask {
         for slot in slots {
             let Some(in_flight) = self.dispatch.decider.pending.commit() else { break };
             debug_assert_eq!(in_flight.frame.slot.0, slot);
-            // Before the answers leave: a caller that is acknowledged finds it in the status.
+            // Update the status before sending replies, so that it includes every acknowledged
+            // change.
             let committed = self.dispatch.decider.pending.committed();
             let (cache, waiting) = (&self.requests.cache, self.waiting());
             self.progress.committed(committed, (cache.len(), cache.bytes()), waiting);
@@ -360,7 +368,7 @@ impl OwnerTask {
         }
     }
 
-    /// A frame is committed: what waited for it leaves, in the order in which it was decided.
+    /// Handles a committed frame: sends its replies and deliveries in decision order.
     fn commit(&mut self, in_flight: InFlight) {
         let InFlight { frame, on_commit, launched } = in_flight;
         self.pipeline.committed(&frame, launched);
@@ -396,7 +404,7 @@ impl OwnerTask {
                 if let Some(entry) = self.requests.cache.entry(&id) {
                     entry.note_projected(change);
                 }
-                // Measured here: only what is projected can be dropped to keep the bound.
+                // Measure here, because only fully projected conversations can be evicted.
                 self.requests.cache.measure(&id);
                 self.requests.make_runnable(id);
             }
@@ -405,13 +413,13 @@ impl OwnerTask {
     }
 }
 
-/// The conversations that these changes take to another shard.
+/// Returns the conversations that these changes move to another shard.
 fn moved_out(changes: &[Recorded]) -> Vec<ConversationId> {
     let moves = changes.iter().filter(|change| matches!(change.event, Event::MovedOut(_)));
     moves.map(|change| change.conversation).collect()
 }
 
-/// A fail point of the simulator's mutants; it does nothing elsewhere.
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
 fn feeds_too_early() -> bool {
     fail::fail_point!("feed-past-the-mark", |_| true);
     false

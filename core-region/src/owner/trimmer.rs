@@ -1,15 +1,16 @@
-//! Trims the log of a shard, in the background and off the commit path: what everyone has read and
-//! is older than the zone's `log_days` ([`conversation::trim`]). A store whose rows expire by
-//! themselves needs none of this.
+//! Trims the log of a shard in the background, off the commit path. It deletes rows that all
+//! readers have passed and that are older than the zone's `log_days` ([`conversation::trim`]). A
+//! store that expires rows by itself does not need this.
 //!
 //! The order of the steps matters:
 //!
-//! 1. Write again, at their quorums, the marks that a takeover may start from. A mark that we only
-//!    read may be on too few disks: the next owner would start before the trim, and find a hole.
-//! 2. **Then** read the lease. If our epoch is the last, every later claimant reads these marks, or
-//!    newer ones. None of them belongs to a log that has forked from ours, and a later fork begins
-//!    behind them.
-//! 3. Only then trim. However late that happens, nobody needs these rows.
+//! 1. Rewrite, at quorum, the marks from which a takeover may start. A mark that was only read may
+//!    be on too few disks, and the next owner would then start before the trim point and find a
+//!    gap.
+//! 2. **Then** read the lease. If our epoch is still the latest, every later claimant reads these
+//!    marks or newer ones. None of them belongs to a log that has forked from ours, and any later
+//!    fork begins after them.
+//! 3. Only then trim. No reader needs these rows, however late the deletion happens.
 
 use std::time::Duration;
 
@@ -25,18 +26,18 @@ use wire::{Durability, Position, RegionId, Slot};
 use super::{OwnerOptions, moves};
 use consumer::log_tail::CommittedLog;
 
-/// An old row is found within this part of the time for which it is kept,
-const LOOKS: u32 = 256;
-/// but neither later nor sooner than this.
+/// Number of checks for expired rows per retention period.
+const CHECKS_PER_RETENTION: u32 = 256;
+/// Bounds of the interval between two checks.
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
 const INTERVAL_MIN: Duration = Duration::from_millis(200);
-/// Rows read to find the one that counts: those of older epochs may stand before it.
-const ROWS_AT_ONCE: usize = 16;
+/// Number of rows read to find the valid row of a slot, which may follow rows from older epochs.
+const ROWS_PER_READ: usize = 16;
 
 pub(super) struct Trimmer {
     log: CommittedLog,
     here: RegionId,
-    /// All regions of the shard.
+    /// All regions of the shard's zone.
     zone: Vec<RegionId>,
     consumers: Vec<&'static str>,
     kept: Duration,
@@ -44,7 +45,7 @@ pub(super) struct Trimmer {
 }
 
 impl Trimmer {
-    /// Trims until the term is over.
+    /// Spawns the task that trims the log until the term ends.
     pub(super) fn start(tasks: &Tasks, log: &CommittedLog, options: &OwnerOptions) {
         let trimmer = Self {
             log: log.clone(),
@@ -58,21 +59,22 @@ impl Trimmer {
     }
 
     async fn run(self) {
-        let interval = (self.kept / LOOKS).clamp(INTERVAL_MIN, INTERVAL_MAX);
+        let interval = (self.kept / CHECKS_PER_RETENTION).clamp(INTERVAL_MIN, INTERVAL_MAX);
         let trim = async {
             loop {
                 tokio::time::sleep(interval).await;
                 match self.step().await {
                     Ok(true) => {}
                     Ok(false) => return,
-                    Err(error) => tracing::debug!(%error, "the log is not trimmed now, retrying"),
+                    Err(error) => tracing::debug!(%error, "failed to trim the log, retrying"),
                 }
             }
         };
         self.log.over.run_until_cancelled(trim).await;
     }
 
-    /// Returns whether there may ever be more to trim.
+    /// Runs one round of trimming. Returns `false` if this term will never have anything to trim
+    /// again.
     async fn step(&self) -> Result<bool, StoreError> {
         let CommittedLog { store, shard, .. } = &self.log;
         let Some(trimmed) = store.trimmed(*shard).await? else { return Ok(false) };
@@ -81,7 +83,7 @@ impl Trimmer {
             .set(committed.0.saturating_sub(trimmed.0) as f64);
         let kept_ms = u64::try_from(self.kept.as_millis()).unwrap_or(u64::MAX);
         let keep_since = self.wall_clock.unix_ms().saturating_sub(kept_ms);
-        // Mostly it is not, and this read is all.
+        // Usually the oldest row has not expired, and this is the only read of the log.
         if !self.is_old(trimmed, keep_since).await? {
             return Ok(true);
         }
@@ -99,17 +101,18 @@ impl Trimmer {
         Ok(true)
     }
 
-    /// Whether the row of this slot was written before `keep_since`, in milliseconds since 1970. A
-    /// row that cannot be read is not old.
+    /// Returns whether the row in `slot` was written before `keep_since` (milliseconds since the
+    /// Unix epoch). Returns `false` for an unreadable row.
     async fn is_old(&self, slot: Slot, keep_since: u64) -> Result<bool, StoreError> {
         let CommittedLog { store, shard, starts, .. } = &self.log;
-        let rows = store.read_log(*shard, slot, ROWS_AT_ONCE).await?;
+        let rows = store.read_log(*shard, slot, ROWS_PER_READ).await?;
         let row = rows.iter().find(|row| starts.owns(row.at));
         let frame = row.and_then(|row| LogFrame::from_row(row).ok());
         Ok(frame.is_some_and(|frame| frame.ts_ms < keep_since))
     }
 
-    /// None when another core has claimed the shard.
+    /// Returns the positions of all readers of the log, or `None` if another core has claimed the
+    /// shard.
     async fn readers(&self) -> Result<Option<Readers>, StoreError> {
         let CommittedLog { store, shard, starts, epoch, projected, .. } = &self.log;
         let projected = Position { epoch: *epoch, slot: projected.slot() };
@@ -132,7 +135,7 @@ impl Trimmer {
         Ok((lease.epoch == *epoch).then_some(readers))
     }
 
-    /// How far a region has followed, once that is on disk there.
+    /// Returns the position of a region's follower, after making it durable in that region.
     async fn follower(&self, region: RegionId, projected: Position) -> Result<Slot, StoreError> {
         let CommittedLog { store, shard, starts, .. } = &self.log;
         let (there, mark) = (store.at(region), Mark::Follower(region));
@@ -146,7 +149,7 @@ impl Trimmer {
     }
 }
 
-/// A fail point of the simulator's mutants; it does nothing elsewhere.
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
 fn passes_readers() -> bool {
     fail::fail_point!("trims-what-is-read", |_| true);
     false

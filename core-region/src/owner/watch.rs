@@ -1,5 +1,5 @@
-//! Starts watches: at the head, or from the last change that the edge has, by a replay from the
-//! projections behind which live deliveries wait.
+//! Starts watches, either at the head or after the last change that the edge has. In the second
+//! case, past changes are replayed from the projections while live deliveries are buffered.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::feed::Feed;
 use crate::feed::replay::{self, After};
 use consumer::Projected;
 
-/// Says where the conversation stands, and which of these users are members.
+/// Replies with the conversation's heads and with the subset of `users` who are members.
 pub(super) fn answer(entry: &Entry, to: ReplyTo, users: &[UserId]) {
     let members = entry.conversation.members();
     let is_direct = entry.conversation.id().kind == ConversationKind::Direct;
@@ -27,7 +27,7 @@ pub(super) fn answer(entry: &Entry, to: ReplyTo, users: &[UserId]) {
         members,
         head_epoch: Some(entry.committed_epoch),
         pair,
-        // Of what is not committed yet, too: later than the truth does no harm.
+        // This may include uncommitted changes. A timestamp that is too late is harmless.
         head_ts_ms: Some(entry.conversation.last_ts_ms()),
     }));
 }
@@ -36,14 +36,15 @@ pub(super) struct Watches {
     pub(super) region: RegionId,
     pub(super) store: Arc<dyn Store>,
     pub(super) projected: Projected,
-    /// One permit a read of the store.
+    /// One permit per running store read.
     pub(super) reading: Arc<Semaphore>,
     pub(super) replays: mpsc::Sender<replay::Done>,
     pub(super) tasks: Tasks,
 }
 
 impl Watches {
-    /// Everything before `committed` is committed. `users`: whom the edge asks after.
+    /// Starts a watch. All slots before `committed` are committed. `users` are the users whose
+    /// membership the edge wants to know.
     pub(super) fn start(
         &self,
         feed: &mut Feed,
@@ -54,14 +55,14 @@ impl Watches {
         committed: Slot,
     ) {
         let (head_ver, outbox) = (entry.committed_ver, to.outbox.clone());
-        // Before the first delivery, so that the edge knows where it starts.
+        // Reply before the first delivery, so that the edge knows where the watch starts.
         answer(entry, to, users);
         match after {
             None if feed.is_watching(&outbox, &conversation) => {}
             Some(after) if after.ver < head_ver || after.may_be_lost(entry.committed_epoch) => {
                 let watch = feed.watch(&outbox, conversation, head_ver, true);
                 let Some(generation) = watch else { return };
-                // How far back it goes is not known before it is read.
+                // After a fork, the start of the replay is not known until the changes are read.
                 let shown_after =
                     if after.may_be_lost(entry.committed_epoch) { 0 } else { after.ver };
                 let view = entry.outline_after(self.region, shown_after);
@@ -91,7 +92,7 @@ impl Watches {
         );
         let replays = self.replays.clone();
         self.tasks.spawn("replay", async move {
-            // Closed only with the term.
+            // The channel closes only when the term ends.
             let _ = replays.send(replay.await).await;
         });
     }

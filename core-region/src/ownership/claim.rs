@@ -1,5 +1,6 @@
-//! Drives a takeover over the store: claims, fences, reads, rewrites and seals as [`Takeover`]
-//! says, then projects the tail, so that everything before the term stands in the projections.
+//! Runs a takeover against the store. It claims, fences, reads, rewrites and seals as the
+//! [`Takeover`] state machine directs, then projects the tail of the log, so that everything before
+//! the new term is in the projections.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,35 +17,35 @@ use wire::{NodeId, ShardId};
 use crate::clock;
 use crate::projector::project_frames;
 
-/// Rows rewritten or projected at once.
-const ROWS_AT_ONCE: usize = 64;
-/// Frames that are projected together, and how many such batches at once.
+/// Maximum number of rows that are rewritten concurrently.
+const CONCURRENT_REWRITES_MAX: usize = 64;
+/// Number of frames per projection batch, and maximum number of concurrent batches.
 const BATCH_FRAMES: usize = 64;
-const BATCHES_AT_ONCE: usize = 4;
-/// Pause after an operation with an unknown outcome.
+const CONCURRENT_BATCHES_MAX: usize = 4;
+/// Delay before retrying an operation whose outcome is unknown.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ClaimError {
-    /// Another core has it, or the log is damaged.
+    /// Another core owns the shard, or the log is corrupt.
     #[error(transparent)]
     Lost(#[from] TakeoverError),
-    /// A row of the tail cannot be read by this version.
-    #[error("the tail of the log cannot be read: {0}")]
+    /// This version cannot decode a row in the tail of the log.
+    #[error("failed to decode the tail of the log: {0}")]
     Tail(#[from] LogFrameError),
 }
 
-/// A claim on a shard. It retries for as long as the store does not answer.
+/// An attempt to claim a shard. It retries for as long as the store is unavailable.
 ///
-/// Dropped before the claim itself, it has changed nothing. From then on it should run to its end
-/// while the process lives: otherwise a later claimant cannot tell it from an owner that
-/// acknowledges by a live lease.
+/// Dropping it before the claim is written leaves the shard unchanged. After that it should run to
+/// completion while the process is alive, because a later claimant cannot distinguish an abandoned
+/// claim from an owner that acknowledges under a valid lease.
 pub(crate) struct Claim {
     store: Arc<dyn Store>,
     shard: ShardId,
     me: NodeId,
     takeover: Takeover,
-    /// What was done ahead, until the takeover asks for it.
+    /// Results of operations that ran ahead of time, kept until the state machine requests them.
     ahead: Vec<(Op, OpResult)>,
     has_read_marks: bool,
     began: Instant,
@@ -52,10 +53,10 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    /// For `me`, over `observed` if the lease was read just now.
+    /// Creates a claim for the node `me`. `observed` is the shard's lease, if it was just read.
     ///
     /// # Errors
-    /// When the claim cannot succeed.
+    /// Fails if the claim cannot succeed.
     pub(crate) fn new(
         store: Arc<dyn Store>,
         shard: ShardId,
@@ -71,10 +72,11 @@ impl Claim {
         Ok(Self { store, shard, me, takeover, ahead, has_read_marks: false, began: now, last: now })
     }
 
-    /// Does everything before the claim itself: waits until a dead owner can acknowledge no more.
+    /// Runs all steps before the claim is written, including the wait until a dead owner can no
+    /// longer acknowledge.
     ///
     /// # Errors
-    /// When the claim failed.
+    /// Fails if the takeover fails.
     pub(crate) async fn prepare(mut self) -> Result<Self, ClaimError> {
         while let Some(todo) = self.takeover.next().filter(|todo| !matches!(todo, Op::Claim { .. }))
         {
@@ -83,16 +85,16 @@ impl Claim {
         Ok(self)
     }
 
-    /// Does all the rest. Dropped, it leaves the shard as after a crash in the middle.
+    /// Runs the remaining steps. Dropping the future is equivalent to a crash during the takeover.
     ///
     /// # Errors
-    /// When the claim failed.
+    /// Fails if the takeover fails or the tail of the log cannot be decoded.
     pub(crate) async fn finish(mut self) -> Result<Term, ClaimError> {
         while let Some(todo) = self.takeover.next() {
             self.step(todo).await?;
         }
         let Self { store, shard, takeover, began, last, .. } = self;
-        let term = takeover.finished().ok_or(TakeoverError::Misled)?;
+        let term = takeover.finished().ok_or(TakeoverError::UnexpectedResult)?;
         project_tail(&store, shard, &term).await?;
         metrics::histogram!("hearth_takeover_step_seconds", "step" => "project")
             .record(last.elapsed());
@@ -102,7 +104,7 @@ impl Claim {
             start = term.start.0,
             tail = term.tail.len(),
             took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX),
-            "took the shard"
+            "took over the shard"
         );
         Ok(term)
     }
@@ -110,12 +112,12 @@ impl Claim {
     async fn step(&mut self, todo: Op) -> Result<(), ClaimError> {
         let step = name(&todo);
         if let Op::WaitUntil { .. } = todo {
-            tracing::info!("the owner acknowledges by a timed lease, waiting until it has run out");
+            tracing::info!("waiting for the previous owner's timed lease to expire");
         }
         if let Op::ReadMarks { .. } = todo
             && std::mem::replace(&mut self.has_read_marks, true)
         {
-            // Rows are still being replicated here.
+            // Rows are still being replicated to this region.
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
         let done = match self.result_of(todo).await {
@@ -133,7 +135,8 @@ impl Claim {
         Ok(())
     }
 
-    /// Also does what may be done at the same time. If that fails, it is repeated in its turn.
+    /// Performs an operation, along with any later operations that may run concurrently. If one of
+    /// those fails, it is repeated when its step is reached.
     async fn result_of(&mut self, todo: Op) -> Result<OpResult, StoreError> {
         if let Some(at) = self.ahead.iter().position(|(op, _)| *op == todo) {
             return Ok(self.ahead.swap_remove(at).1);
@@ -211,7 +214,8 @@ async fn perform(
     })
 }
 
-/// A fail point of the simulator's mutants; it does nothing elsewhere.
+/// Waits until the lease clock reaches `until`. The fail point is for the simulator's mutation
+/// tests and has no effect in other builds.
 async fn waited(until: Uptime) -> Uptime {
     fail::fail_point!("lease-not-waited-for", |_| until);
     clock::until(until).await
@@ -223,10 +227,11 @@ async fn rewrite(
     rows: Vec<LogRow>,
 ) -> Result<(), StoreError> {
     let writes = rows.into_iter().map(|row| store.append(shard, row.at, row.frame));
-    stream::iter(writes).buffer_unordered(ROWS_AT_ONCE).try_collect().await
+    stream::iter(writes).buffer_unordered(CONCURRENT_REWRITES_MAX).try_collect().await
 }
 
-/// Projects in any order: each row is stamped with its frame's place, which a merge keeps.
+/// Projects the tail of the log. The order does not matter, because each row is stamped with its
+/// frame's position and the latest stamp wins.
 async fn project_tail(
     store: &Arc<dyn Store>,
     shard: ShardId,
@@ -234,7 +239,7 @@ async fn project_tail(
 ) -> Result<(), LogFrameError> {
     let frames = term.tail.iter().map(LogFrame::from_row).collect::<Result<Vec<_>, _>>()?;
     stream::iter(frames.chunks(BATCH_FRAMES))
-        .for_each_concurrent(BATCHES_AT_ONCE, |frames| project_frames(store, shard, frames))
+        .for_each_concurrent(CONCURRENT_BATCHES_MAX, |frames| project_frames(store, shard, frames))
         .await;
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! A planned handover, from both sides: the owner tells its successor that the shard is free, and
-//! the successor waits for that instead of taking the shard.
+//! Both sides of a planned handover. The owner notifies its successor that the shard is free, and
+//! the successor waits for the release instead of forcing a takeover.
 
 use std::time::Duration;
 
@@ -9,21 +9,23 @@ use wire::{NodeId, ShardId};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Tells `successor` to claim the shard. A failure is only logged: gossip tells it the same later.
-pub(super) async fn tell(mesh: &Mesh, shard: ShardId, successor: &NodeId) {
-    let told = tokio::time::timeout(ANSWER_TIMEOUT, async {
+/// Requests that `successor` claim the shard. A failure is only logged, because the successor also
+/// learns of the change through gossip.
+pub(super) async fn request_claim(mesh: &Mesh, shard: ShardId, successor: &NodeId) {
+    let notified = tokio::time::timeout(ANSWER_TIMEOUT, async {
         let channel = mesh.open(successor, Purpose::Control).await.ok()?;
         let (mut sender, mut receiver) = channel.split();
         sender.send(NodeRequest::Handover { rid: 1, shard }.to_bytes()).await.ok()?;
         let answer = NodeReply::from_bytes(&receiver.recv().await.ok()??).ok()?;
         matches!(answer, NodeReply::Done { rid: 1, result: Ok(()) }).then_some(())
     });
-    if !matches!(told.await, Ok(Some(()))) {
-        tracing::info!(%successor, "cannot tell the successor of the handover, it learns from gossip");
+    if !matches!(notified.await, Ok(Some(()))) {
+        tracing::info!(%successor, "failed to notify the successor of the handover, relying on gossip");
     }
 }
 
-/// Waits until `owner` says that it no longer serves the shard, or cannot be reached. Cancel safe.
+/// Waits until `owner` reports that it no longer serves the shard, or becomes unreachable. Cancel
+/// safe.
 pub(super) async fn wait_until_released(mesh: &Mesh, shard: ShardId, owner: &NodeId) {
     let Ok(channel) = mesh.open(owner, Purpose::Shard(shard)).await else { return };
     let (sender, mut receiver) = channel.split();

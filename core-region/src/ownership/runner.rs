@@ -1,5 +1,6 @@
-//! One shard on one core: elsewhere until this core should serve it, then claimed, served, and
-//! handed over or lost; and again from the start. A restarted core claims like any other.
+//! The life cycle of one shard on one core. The runner waits until this core should serve the
+//! shard, claims it, serves it until it is handed over or lost, and then starts again. A restarted
+//! core claims its shards like any other core.
 
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
@@ -18,30 +19,33 @@ use wire::stream::StreamEnd;
 use wire::{Durability, Epoch, NodeId, NodeRole, ShardId, Slot};
 
 use super::claim::{Claim, ClaimError};
-use super::{DesiredOwner, OwnershipOptions, company, handover};
+use super::{DesiredOwner, OwnershipOptions, handover, isolation};
 use crate::input::TermHandle;
-use crate::owner::{Ended, OwnerOptions, OwnerTask, ShutdownNotice};
+use crate::owner::{OwnerOptions, OwnerTask, ShutdownNotice, TermEnd};
 use crate::replication::salvage::Salvager;
 use crate::shard_table::ShardState;
 use crate::status::Progress;
 
-/// A live owner is given this long to hand over before the shard is taken from it.
+/// How long a live owner has to hand over the shard before it is taken by force.
 const RELEASE_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
-/// A successor must be desired for this long before it is given the shard: gossip flickers.
+/// How long a successor must remain the desired owner before it is handed the shard, because gossip
+/// can flap.
 const SUCCESSOR_SETTLE: Duration = Duration::from_millis(100);
-/// As [`SUCCESSOR_SETTLE`], while this core drains: the others of its region may be about to
-/// announce that they drain too.
+/// Like [`SUCCESSOR_SETTLE`], but while this core is draining. Other cores in its region may be
+/// about to announce that they are draining too.
 const SUCCESSOR_SETTLE_DRAINING: Duration = Duration::from_millis(700);
-/// After a handoff the shard stays here for this long: the previous owner may have heard first.
+/// How long this core keeps a shard that it was handed even if it is not the desired owner. The
+/// previous owner may have seen a membership change first.
 const HANDOFF_GRACE: Duration = Duration::from_secs(5);
-/// Two cores that keep taking a shard from each other have shorter terms.
+/// A term that lasts this long resets the backoff. Two cores that keep taking a shard from each
+/// other have shorter terms.
 const TERM_STABLE_AFTER: Duration = Duration::from_secs(10);
-/// A term that is given up commits and projects within this time, or is dropped.
+/// Time allowed for a draining term to commit and project its changes before it is aborted.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
-/// An owner that still serves the shard keeps our probe stream open at least this long.
+/// An owner that keeps the probe stream open for this long is considered to still serve the shard.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// This read of the lease only helps others to find the owner faster.
+/// Timeout for a read of the lease that only helps peers find the new owner faster.
 const OWNER_HINT_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) struct RunnerOptions {
@@ -54,23 +58,23 @@ pub(super) struct RunnerOptions {
     pub(super) progress: Arc<Progress>,
 }
 
-/// See the module.
+/// Claims, serves and hands over one shard.
 pub(super) struct Runner {
     shard: ShardId,
     shared: OwnershipOptions,
     desired_owner: watch::Receiver<DesiredOwner>,
-    /// This core wants to own no shard.
+    /// Whether this core is draining.
     draining: watch::Receiver<bool>,
     handoff: mpsc::Receiver<NodeId>,
     state: watch::Sender<ShardState>,
     progress: Arc<Progress>,
     backoff: Backoff,
-    /// Until then this core serves although another is desired.
+    /// Until this time, this core serves the shard even if another core is the desired owner.
     handoff_until: Option<Instant>,
 }
 
-/// Why this core ends a term.
-enum Why {
+/// The reason why this core ends a term.
+enum StopReason {
     Successor(NodeId),
     Stopping,
 }
@@ -115,7 +119,7 @@ impl Runner {
                 () = stopping.cancelled() => return self.elsewhere(None),
                 () = unwanted(&mut self.desired_owner, self.handoff_until) => true,
                 Some(_) = self.handoff.recv() => false,
-                () = company::wait_for_company_or_silence(&self.shared, self.shard, |owner| {
+                () = isolation::wait_while_isolated(&self.shared, self.shard, |owner| {
                     self.state.send_replace(ShardState::Elsewhere { owner: Some(owner) });
                 }) => false,
             };
@@ -127,16 +131,16 @@ impl Runner {
                 () = stopping.cancelled() => return self.elsewhere(None),
                 claim = Self::prepare(&self.shared, self.shard, &mut self.handoff) => claim,
                 () = unwanted(&mut self.desired_owner, self.handoff_until) => {
-                    tracing::debug!("another core is desired now, claiming nothing");
+                    tracing::debug!("the desired owner has changed, abandoning the claim");
                     continue;
                 }
-                never = Self::ask_holder_to_release(&self.shared, self.shard) => match never {},
+                never = Self::request_release(&self.shared, self.shard) => match never {},
             };
-            // If another core is desired by now, it is handed over after the claim.
+            // If the desired owner changes from here on, the shard is handed over after the claim.
             let taken = match claim {
                 Ok(claim) => tokio::select! {
                     taken = stopping.run_until_cancelled(claim.finish()) => taken,
-                    never = Self::ask_holder_to_release(&self.shared, self.shard) => match never {},
+                    never = Self::request_release(&self.shared, self.shard) => match never {},
                 },
                 Err(error) => Some(Err(error)),
             };
@@ -151,7 +155,7 @@ impl Runner {
         }
     }
 
-    /// Waits until this core should serve the shard, by its own view or by a handoff.
+    /// Waits until this core is the desired owner or receives a handover request.
     async fn wait_until_desired(&mut self) {
         loop {
             let owner = match &*self.desired_owner.borrow_and_update() {
@@ -166,7 +170,7 @@ impl Runner {
             tokio::select! {
                 changed = self.desired_owner.changed() => if changed.is_err() { std::future::pending::<()>().await },
                 Some(handoff_from) = self.handoff.recv() => {
-                    tracing::debug!(%handoff_from, "the owner hands the shard over to this core");
+                    tracing::debug!(%handoff_from, "received a handover request from the owner");
                     self.handoff_until = Some(Instant::now() + HANDOFF_GRACE);
                     return;
                 }
@@ -178,7 +182,8 @@ impl Runner {
         self.state.send_replace(ShardState::Elsewhere { owner });
     }
 
-    /// Gets ready to claim, once the present owner has released the shard or has had its time.
+    /// Prepares a claim once the current owner has released the shard or the wait for that has
+    /// timed out.
     async fn prepare(
         shared: &OwnershipOptions,
         shard: ShardId,
@@ -194,16 +199,16 @@ impl Runner {
                 () = handover::wait_until_released(&shared.mesh, shard, &owner) => true,
                 Some(_) = handoff.recv() => true,
                 () = tokio::time::sleep(RELEASE_WAIT_TIMEOUT) => {
-                    tracing::info!(%owner, "the owner does not release the shard, taking it");
+                    tracing::info!(%owner, "the owner did not release the shard in time, taking it over");
                     false
                 }
             };
-            // This core may have been shut out while it waited.
+            // This core may have become isolated during the wait.
             if !is_released {
-                company::wait_for_company_or_silence(shared, shard, |_| ()).await;
+                isolation::wait_while_isolated(shared, shard, |_| ()).await;
             }
-            // Read anew: whether it was released decides whether its timed lease must be waited
-            // for.
+            // Force a fresh read of the lease, because the takeover need not wait for a timed lease
+            // if the shard was released.
             lease = lease.filter(|lease| lease.fence_mode == FenceMode::Read);
         }
         metrics::histogram!("hearth_takeover_step_seconds", "step" => "wait")
@@ -214,11 +219,11 @@ impl Runner {
             .await
     }
 
-    /// Breaks a deadlock: a live process may keep renewing a lease for a shard it no longer serves.
-    /// Its release was not confirmed, or it was restarted in the middle of a claim; after a
-    /// failover all cores of the region that was left do. While we wait for that lease, ask its
-    /// holder to reclaim the shard and hand it over.
-    async fn ask_holder_to_release(shared: &OwnershipOptions, shard: ShardId) -> Infallible {
+    /// Breaks a deadlock in which a live process keeps renewing its timed lease but no longer
+    /// serves the shard. This happens if its release was not confirmed or it was restarted during a
+    /// claim, and on all cores of a failed-over region. While this core waits for that lease, it
+    /// requests that the holder reclaim the shard and hand it over.
+    async fn request_release(shared: &OwnershipOptions, shard: ShardId) -> Infallible {
         loop {
             tokio::time::sleep(2 * shared.limits.lease.claim_wait()).await;
             let Ok(lease) = shared.store.lease(shard).await else { continue };
@@ -244,17 +249,17 @@ impl Runner {
             let cores = shared.world.nodes().into_iter().filter(|node| node.role == NodeRole::Core);
             let mut neighbours = cores.filter(|node| Some(node.region) == left && is_alive(node));
             if let Some(holder) = owner.or_else(|| neighbours.next()) {
-                tracing::info!(%holder, "timed lease is still renewed, asking its holder to hand over");
-                handover::tell(&shared.mesh, shard, &holder).await;
+                tracing::info!(%holder, "timed lease is still being renewed, requesting a handover from its holder");
+                handover::request_claim(&shared.mesh, shard, &holder).await;
             }
         }
     }
 
-    /// Logs it. Returns the owner, if another core has the shard.
+    /// Logs a failed claim. Returns the owner if another core has the shard.
     fn log_claim_error(&self, error: &ClaimError) -> Option<NodeId> {
         match error {
             ClaimError::Lost(TakeoverError::Superseded { epoch, owner }) => {
-                tracing::info!(epoch = epoch.0, ?owner, "another core took the shard first");
+                tracing::info!(epoch = epoch.0, ?owner, "another core claimed the shard first");
                 owner.clone()
             }
             error => {
@@ -295,11 +300,11 @@ impl Runner {
         let drain = async move {
             let wanted = successor_wanted(desired_owner, handoff_until, &draining);
             let reason = tokio::select! {
-                successor = wanted => Why::Successor(successor),
-                () = stopping.cancelled() => Why::Stopping,
+                successor = wanted => StopReason::Successor(successor),
+                () = stopping.cancelled() => StopReason::Stopping,
             };
             state.send_modify(ShardState::hand_over);
-            // Both ends live as long as this term.
+            // Both receivers live as long as this term.
             let _ = why_out.send(reason);
             let _ = late_out.send(());
         };
@@ -319,17 +324,17 @@ impl Runner {
             self.backoff.reset();
         }
         match ended {
-            Some((Ended::Drained(end), notice)) => {
+            Some((TermEnd::Drained(end), notice)) => {
                 let why = why.try_recv().ok();
                 if let Some(end) = end.filter(|_| timed) {
                     self.release(epoch, nonce, end).await;
                 }
                 self.hand_over(why, notice).await;
             }
-            Some((Ended::Fenced(stopped), notice)) => self.fenced(epoch.0, stopped, notice).await,
+            Some((TermEnd::Fenced(stopped), notice)) => self.fenced(epoch.0, stopped, notice).await,
             None => {
-                // It panicked, or the store did not answer in time: as a crash. The streams see the
-                // queue close.
+                // The task panicked or the drain timed out, which is treated as a crash. The
+                // streams see their queue close.
                 tracing::error!(epoch = epoch.0, "term ended abnormally");
                 self.elsewhere(None);
                 self.backoff.pause().await;
@@ -357,7 +362,7 @@ impl Runner {
         }
     }
 
-    /// Records the release, so that the successor need not wait for the timed lease to run out.
+    /// Records the release, so that the successor need not wait for the timed lease to expire.
     async fn release(&self, epoch: Epoch, nonce: Nonce, end: Slot) {
         let released = tokio::time::timeout(
             RELEASE_TIMEOUT,
@@ -367,30 +372,32 @@ impl Runner {
         if !matches!(released, Ok(Ok(Cas::Applied))) {
             tracing::info!(
                 ?released,
-                "release not confirmed, the successor waits for the timed lease"
+                "release not confirmed, the successor will wait for the timed lease to expire"
             );
         }
     }
 
-    async fn hand_over(&mut self, why: Option<Why>, notice: ShutdownNotice) {
-        let Some(Why::Successor(successor)) = why else {
+    async fn hand_over(&mut self, why: Option<StopReason>, notice: ShutdownNotice) {
+        let Some(StopReason::Successor(successor)) = why else {
             tracing::info!("stopped serving");
             self.elsewhere(None);
             return notice.end(&StreamEnd::Stopping);
         };
         self.forget_handoffs();
-        // First the successor, which may wait for it; then the edges, which go there at once.
+        // Notify the successor first, because it may be waiting. Then notify the edges, which
+        // connect to it immediately.
         self.elsewhere(Some(successor.clone()));
-        handover::tell(&self.shared.mesh, self.shard, &successor).await;
+        handover::request_claim(&self.shared.mesh, self.shard, &successor).await;
         tracing::info!(%successor, "handed the shard over");
         notice.end(&StreamEnd::NotOwner { owner: Some(successor) });
     }
 
-    /// What asked this core to take the shard before or during its term is done. Read after the
-    /// term, it would look new, and take the shard back from the successor.
+    /// Discards handover requests received before or during this core's term, which are already
+    /// fulfilled. After the term they would look new, and this core would take the shard back from
+    /// its successor.
     fn forget_handoffs(&mut self) {
         while let Ok(handoff_from) = self.handoff.try_recv() {
-            tracing::debug!(%handoff_from, "a handover that this core has answered");
+            tracing::debug!(%handoff_from, "discarding a handover request that is already fulfilled");
         }
     }
 
@@ -400,31 +407,33 @@ impl Runner {
         let owner = lease.ok().and_then(Result::ok).and_then(|lease| lease.owner);
         let owner = owner.filter(|owner| *owner != self.shared.node);
         let what = if stopped.fence.is_some() {
-            "another owns the shard"
+            "another core owns the shard"
         } else {
-            "the timed lease was broken"
+            "the timed lease was revoked"
         };
-        tracing::warn!(epoch, %stopped, ?owner, what, "fenced, acknowledging nothing more");
+        tracing::warn!(epoch, %stopped, ?owner, what, "fenced, no longer acknowledging changes");
         metrics::counter!("hearth_terms_fenced_total").increment(1);
         self.elsewhere(owner.clone());
         notice.end(&StreamEnd::NotOwner { owner });
-        // If the views differ, let the other core serve for a while before taking it back.
+        // If the cores disagree on the owner, let the other core serve for a while before
+        // reclaiming the shard.
         self.backoff.pause().await;
     }
 }
 
-/// The claimant, and how its term acknowledges. A single-region shard uses the timed lease wherever
-/// another region could take it over (R1), a multi-region one what the zone says. Waits until the
-/// lease is registered (L4).
+/// Returns the claimant, which determines how its term acknowledges. A single-region shard uses the
+/// timed lease if another region could take it over (R1). A multi-region shard uses the zone's
+/// setting. Waits until the lease is registered (L4).
 async fn claimant(shared: &OwnershipOptions, shard: ShardId) -> Claimant {
     let untimed = Claimant::untimed(Nonce(rand::random()), shared.node.region, shard.durability);
     let Some(mut held) = shared.lease_renewers.of(shard.zone) else { return untimed };
     let by_lease = shared.world.zone(shard.zone).is_some_and(|zone| zone.fence == Fence::Lease);
     if shard.durability == Durability::MultiRegion && !by_lease {
-        // Older leases of this process may have to be broken, from when the zone said otherwise.
+        // Older leases of this process, from when the zone had another setting, may have to be
+        // revoked.
         return Claimant { incarnation: held.borrow().incarnation, ..untimed };
     }
-    // Closed only with the core.
+    // The channel closes only when the core stops.
     let incarnation = held
         .wait_for(|held| held.incarnation.is_some())
         .await
@@ -432,21 +441,22 @@ async fn claimant(shared: &OwnershipOptions, shard: ShardId) -> Claimant {
     Claimant { fence_mode: FenceMode::Lease, incarnation, ..untimed }
 }
 
-/// Resolves when another core has been desired for a while and the handoff grace is over.
+/// Resolves when the grace period after a handover has ended and another core has been the desired
+/// owner for a while.
 async fn successor_wanted(
     desired_owner: &mut watch::Receiver<DesiredOwner>,
     handoff_until: Option<Instant>,
     draining: &watch::Receiver<bool>,
 ) -> NodeId {
     if let Some(until) = handoff_until {
-        // The grace ends early only when this core becomes the desired owner.
+        // The grace period ends early only if this core becomes the desired owner.
         let own = desired_owner.wait_for(|desired_owner| *desired_owner == DesiredOwner::ThisCore);
-        // Closed only with the core.
+        // The channel closes only when the core stops.
         let _ = tokio::time::timeout_at(until, own).await;
     }
     loop {
         let Some(successor) = other_than_me(desired_owner).await else {
-            // Closed only with the core.
+            // The channel closes only when the core stops.
             return std::future::pending().await;
         };
         let other =
@@ -458,7 +468,8 @@ async fn successor_wanted(
     }
 }
 
-/// Resolves when this core is no longer desired, unless it was handed the shard.
+/// Resolves when this core is not the desired owner, but not before the grace period after a
+/// handover has ended.
 async fn unwanted(
     desired_owner: &mut watch::Receiver<DesiredOwner>,
     handoff_until: Option<Instant>,

@@ -1,27 +1,27 @@
-//! Committed frames that wait to be projected together.
+//! A batch of committed frames that are waiting to be projected.
 
 use std::sync::Arc;
 
 use conversation::log::{LogFrame, change_bytes, receipt_bytes};
 use wire::Slot;
 
-/// Bounds of one batch. The changes stay below what a conversation remembers of its sends, so a
-/// lookup of an older send never waits for a batch.
+/// Size limits of a batch. The number of changes is below a conversation's in-memory deduplication
+/// window, so the lookup of an older send never waits for a batch.
 const CHANGES_MAX: usize = 512;
 const BYTES_MAX: usize = 1024 * 1024;
-/// Of the changes that a term lets wait for the projector, one batch takes one part in this many.
+/// A batch holds at most the term's limit of unprojected changes divided by this number.
 const PARTS: usize = 4;
 
-/// In slot order. See the module.
-pub(super) struct Gathered {
+/// The frames of the next batch, in slot order.
+pub(super) struct FrameBatch {
     frames: Vec<Arc<LogFrame>>,
     changes: usize,
     changes_max: usize,
     bytes: usize,
 }
 
-impl Gathered {
-    /// `unprojected_max`: changes that the term lets wait.
+impl FrameBatch {
+    /// Creates an empty batch. `unprojected_max` is the term's limit of unprojected changes.
     pub(super) fn new(unprojected_max: usize) -> Self {
         let changes_max = (unprojected_max / PARTS).clamp(1, CHANGES_MAX);
         Self { frames: Vec::new(), changes: 0, changes_max, bytes: 0 }
@@ -75,8 +75,8 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_a_part_of_what_the_term_lets_wait() {
-        let mut gathered = Gathered::new(8);
+    fn a_batch_holds_a_fraction_of_the_unprojected_limit() {
+        let mut gathered = FrameBatch::new(8);
         gathered.add(frame(4));
         assert!(!gathered.is_full());
         gathered.add(frame(5));

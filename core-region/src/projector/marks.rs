@@ -1,4 +1,5 @@
-//! The marks of one term: how far its shard is committed and projected, written now and then.
+//! Periodically writes the marks of one term, which record how far the shard is committed and
+//! projected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +13,12 @@ use super::{Projected, RETRY};
 pub(super) struct Marks {
     pub(super) store: Arc<dyn Store>,
     pub(super) shard: ShardId,
-    /// Of class `region`: where it is projected.
+    /// For a single-region shard, the region in which it is projected.
     pub(super) here: Option<RegionId>,
     pub(super) epoch: Epoch,
-    /// Written.
+    /// The last checkpoint that was written.
     pub(super) checkpoint: Option<Slot>,
-    /// Written.
+    /// The last committed mark that was written.
     pub(super) committed: Option<Slot>,
 }
 
@@ -37,7 +38,7 @@ impl Marks {
             tokio::select! {
                 biased;
                 done = &mut finish => {
-                    // The term gave up without finishing.
+                    // The term ended without draining.
                     let Ok(done) = done else { return };
                     let end = *committed.borrow();
                     let all = projected.reach(end).await.is_ok();
@@ -59,10 +60,10 @@ impl Marks {
         }
     }
 
-    /// A mark that could not be written is written at the next tick.
+    /// Writes the marks. A failed write is retried at the next tick.
     async fn attempt(&mut self, checkpoint: Option<Slot>, committed: Slot) {
         if let Err(error) = self.write(checkpoint, committed).await {
-            tracing::debug!(%error, "a mark was not written");
+            tracing::debug!(%error, "failed to write a shard mark");
         }
     }
 

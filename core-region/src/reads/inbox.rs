@@ -1,4 +1,4 @@
-//! Reads the heads and cursors that an inbox shows, from the rows of other shards.
+//! Reads the heads and read cursors for an inbox from the rows of other shards.
 
 use std::collections::HashMap;
 
@@ -13,15 +13,16 @@ use wire::{ConversationId, UserId};
 use super::{Pages, READ_TIMEOUT};
 use consumer::retry::retry_within;
 
-/// With fewer reads to spare, a user's own stream is not told what a search has learned.
+/// Minimum number of activity times that a search must have read before they are written back to
+/// the user stream. Fewer would not save enough reads.
 const LEARNED_MIN: usize = 32;
 
-/// A page of an inbox, the conversation last active first.
+/// A query for a page of an inbox, most recently active conversation first.
 pub(crate) struct Recent {
     pub(crate) stream: ConversationId,
     pub(crate) actor: Actor,
     pub(crate) search: Search,
-    /// When it was asked for, milliseconds since 1970.
+    /// The time of the request, in milliseconds since the Unix epoch.
     pub(crate) now_ms: u64,
 }
 
@@ -59,8 +60,9 @@ impl Pages {
         Ok(Answer::Recent { lines, next })
     }
 
-    /// When the last message up to a time was ordered; 0 without one. `last_seq` came later. Times
-    /// never fall, and few messages come while somebody pages, so it looks near the end first.
+    /// Returns the timestamp of the last message at or before `as_of_ms`, or 0 if there is none.
+    /// The message `last_seq` must be later than that. Timestamps never decrease and few messages
+    /// arrive while a user is paging, so the search starts at the end.
     async fn sent_up_to(
         &self,
         id: ConversationId,
@@ -82,7 +84,8 @@ impl Pages {
         Ok(found.1)
     }
 
-    /// What was read now need not be read again.
+    /// Writes the activity times that a search has read to the user stream, so that later searches
+    /// need not read them again.
     fn remember(&self, stream: ConversationId, actor: &Actor, learned: &[Activity]) {
         if learned.len() < LEARNED_MIN {
             return;
@@ -117,7 +120,7 @@ impl Pages {
         Ok(lines)
     }
 
-    /// What is read, and what the lines show beside their numbers.
+    /// Fills in the read cursor and the preview of each line.
     async fn fill_cursors(&self, user: &UserId, lines: &mut [InboxItem]) -> Result<(), StoreError> {
         let ids: Vec<ConversationId> = lines.iter().map(|line| line.conversation).collect();
         let read = retry_within(READ_TIMEOUT, || self.store.read_cursors(user, &ids)).await?;
@@ -130,9 +133,10 @@ impl Pages {
             head_seq: line.head_seq,
         });
         let unread: Vec<Unread> = unread.collect();
-        let glimpses = retry_within(READ_TIMEOUT, || self.store.glimpses(user, &unread)).await?;
-        for (line, glimpse) in lines.iter_mut().zip(glimpses) {
-            line.preview = glimpse;
+        let inbox_previews =
+            retry_within(READ_TIMEOUT, || self.store.inbox_previews(user, &unread)).await?;
+        for (line, inbox_preview) in lines.iter_mut().zip(inbox_previews) {
+            line.preview = inbox_preview;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Reads how far the members of a conversation are.
+//! Reads the delivery and read receipts of a conversation's members.
 
 use conversation::receipts;
 use store::StoreError;
@@ -10,7 +10,9 @@ use super::{Pages, READ_TIMEOUT};
 use consumer::retry::retry_within;
 
 impl Pages {
-    /// Of a large conversation the reader alone; how many have read `seq` in any.
+    /// Returns the receipts of all members or, in a large conversation, only those of the reader.
+    /// If `seq` is set, also counts the members who have read it, whatever the size of the
+    /// conversation.
     pub(super) async fn receipts(
         &self,
         id: ConversationId,
@@ -23,9 +25,9 @@ impl Pages {
         let readers = alone.clone().filter(|_| seq.is_none());
         let reads = retry_within(READ_TIMEOUT, || self.store.reads(id, readers.clone()));
         let delivered = retry_within(READ_TIMEOUT, || self.store.delivered(id, alone.clone()));
-        let (mut told, delivered) = tokio::try_join!(reads, delivered)?;
-        told.extend(delivered);
-        let mut members = receipts::of_members(members, told, reader);
+        let (mut receipt_rows, delivered) = tokio::try_join!(reads, delivered)?;
+        receipt_rows.extend(delivered);
+        let mut members = receipts::of_members(members, receipt_rows, reader);
         let read_count = seq.map(|seq| {
             let have = members.iter().filter(|of| of.read_seq.is_some_and(|read| read >= seq));
             u32::try_from(have.count()).unwrap_or(u32::MAX)

@@ -1,4 +1,5 @@
-//! Pages of a thread: the message that started it, and the replies, which stand anywhere behind it.
+//! Reads pages of a thread, which consists of the root message and its replies. Replies can be
+//! anywhere after the root.
 
 use std::collections::VecDeque;
 
@@ -10,20 +11,20 @@ use wire::{ConversationId, UserId};
 use super::{Page, Pages, READ_TIMEOUT, page_limit};
 use consumer::retry::retry_within;
 
-/// Seqs that are looked through for replies at first, back from the end of a page; then more each
-/// time.
+/// Initial number of seqs searched for replies, backward from the end of a page. The window grows
+/// on each step.
 const WINDOW: u64 = 1_024;
-/// Replies read at once.
+/// Maximum number of replies per read.
 const REPLIES_MAX: usize = 1_024;
 
 /// See [`wire::command::Query::Thread`].
 pub(crate) struct ThreadPage {
     conversation: ConversationId,
-    /// There is such a message.
+    /// The seq of the root message, which is known to exist.
     root: u64,
-    /// Exclusive: the page starts after it; none: it ends at `end`.
+    /// The page starts after this seq. If `None`, the page ends at `end`.
     after: Option<u64>,
-    /// Inclusive.
+    /// The last seq of the range, inclusive.
     end: u64,
     limit: usize,
     reader: UserId,
@@ -32,7 +33,7 @@ pub(crate) struct ThreadPage {
 }
 
 impl ThreadPage {
-    /// None: there is no such message, as far as these heads say.
+    /// Returns `None` if `root` is not an existing message according to the heads.
     pub(crate) fn new(
         (conversation, reader): (ConversationId, UserId),
         root: u64,
@@ -49,7 +50,7 @@ impl ThreadPage {
 impl Pages {
     pub(super) async fn thread(&self, thread: &ThreadPage) -> Result<Answer, StoreError> {
         let ThreadPage { conversation, after, limit, head_seq, head_ver, .. } = *thread;
-        // One more than the page has says whether there is more.
+        // Read one extra message to determine whether there are more.
         let mut seqs = match after {
             Some(after) => self.onwards(thread, after.saturating_add(1), limit + 1).await?,
             None => self.backwards(thread, limit + 1).await?,
@@ -60,7 +61,7 @@ impl Pages {
         }
         let messages = || self.store.messages_at(conversation, &seqs);
         let mut messages = retry_within(READ_TIMEOUT, messages).await?;
-        // The number of a reply that was lost with its region may be another message's now.
+        // The seq of a reply that was lost with its region may have been reused by another message.
         messages.retain(|change| {
             let message = change.event.message();
             message.is_some_and(|it| it.seq == thread.root || it.draft.thread == Some(thread.root))
@@ -76,7 +77,7 @@ impl Pages {
         Ok(Answer::History { messages, head_seq, head_ver, has_more: has_more || cut, notes })
     }
 
-    /// The first `count` messages from this seq on.
+    /// Returns the seqs of the thread's first `count` messages, starting at `from`.
     async fn onwards(
         &self,
         &ThreadPage { conversation, root, end, .. }: &ThreadPage,
@@ -91,7 +92,8 @@ impl Pages {
         Ok(seqs)
     }
 
-    /// The last `count` messages up to the end. A store reads replies onwards only.
+    /// Returns the seqs of the thread's last `count` messages up to `end`. The store can only scan
+    /// replies forward.
     async fn backwards(
         &self,
         &ThreadPage { conversation, root, end, .. }: &ThreadPage,
@@ -123,7 +125,8 @@ impl Pages {
         Ok(seqs.into())
     }
 
-    /// What others added to these messages, and to some between them.
+    /// Reads the annotations of these messages. The result may include those of other messages
+    /// between them.
     async fn notes_at(
         &self,
         ThreadPage { conversation, reader, .. }: &ThreadPage,

@@ -1,12 +1,14 @@
-//! Failover of a region, and failback: operators decide that other regions serve its single-region
-//! shards. The decision is a row in the store for each zone. All cores of the zone read it about
-//! once a second and place those shards by it ([`topology::placement`]). No acknowledgement depends
-//! on when they see it: a shard still changes hands by a claim, and is taken from a lost region
-//! only once the timed leases of its cores are broken (R1).
+//! Region failover and failback. An operator decides that other regions should serve the
+//! single-region shards of a region. The decision is stored in one row per zone. All cores of the
+//! zone read it about once per second and place those shards accordingly ([`topology::placement`]).
+//! The safety of acknowledgements does not depend on when they see it: a shard still changes owner
+//! through a claim, and is taken from a lost region only after the timed leases of that region's
+//! cores have been revoked (R1).
 //!
-//! A live region is failed over without loss, as by a drain: its cores release their shards in
-//! order (R8). Of a lost one, what was not replicated is missing until it returns;
-//! [`Failover::estimate`] says beforehand at least how much, and since when.
+//! A live region is failed over without data loss, like a drain: its cores release their shards
+//! gracefully (R8). If the region is lost, data that was not replicated is missing until it
+//! returns. [`Failover::estimate`] reports in advance a lower bound of the missing data and the
+//! time window affected.
 
 mod policy;
 
@@ -28,69 +30,74 @@ use self::policy::Policy;
 use crate::replication::follower::{acknowledged, followed};
 use consumer::retry::retry_within;
 
-/// Between two reads of the decisions.
+/// Polling interval for failover decisions.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Covers the detection of a loss, the leases, and the takeovers.
+/// Timeout for all shards to change owner. It covers failure detection, lease expiry and the
+/// takeovers.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// A failback retries a read of the store for so long.
+/// How long a failback retries a store read.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// A region that lacks at most this many frames of a shard serves it soon after a failback.
-const LACKS_MAX: u64 = 256;
+/// Maximum replication lag per shard, in frames, at which a failback proceeds. With this lag, the
+/// region can serve the shard soon after the failback.
+const LAG_FRAMES_MAX: u64 = 256;
 /// Log rows read at once.
-const ROWS_AT_ONCE: usize = 512;
+const ROWS_PER_READ: usize = 512;
 
 /// The result of a failover or a failback.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailoverReport {
-    /// The zones that were decided for.
+    /// The zones in which the decision was recorded.
     pub zones: Vec<ZoneId>,
-    /// Every shard was handed over in order, so nothing can be missing.
+    /// Whether every shard was handed over gracefully, so that no data can be missing.
     pub planned: bool,
-    /// Every single-region shard whose home it is.
+    /// All single-region shards that are homed in the region.
     pub shards: Vec<ShardLossEstimate>,
 }
 
-/// One shard of a region that is failed over.
+/// The estimated data loss of one shard in a failover.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardLossEstimate {
     pub shard: ShardId,
-    /// The owner of the last term that began.
+    /// The owner of the shard's latest term.
     pub owner: Option<NodeId>,
-    /// Acknowledged frames that were not replicated, at least (R3).
+    /// Lower bound of the number of acknowledged frames that were not replicated (R3).
     pub frames_missing_min: u64,
-    /// Milliseconds since the last frame was replicated: what was acknowledged since may be
-    /// missing, too. None if no frame ever was.
+    /// Milliseconds since the last replicated frame. Anything acknowledged in this window may be
+    /// missing too. `None` if no frame was ever replicated.
     pub window_ms: Option<u64>,
-    /// The same as a time, milliseconds since 1970 by the shard's clock.
+    /// The start of that window, in milliseconds since the Unix epoch by the shard's clock.
     pub since_ms: Option<u64>,
 }
 
-/// Why nothing was decided, or not all of it is done yet.
+/// The reason why a failover or failback was rejected or has not completed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FailoverError {
-    /// It has no single-region shard that another region could serve.
-    #[error("no other region of this core's zones can serve what lives in region {}: ask a core of a zone that it shares", region.0)]
+    /// The region has no single-region shard that another region could serve.
+    #[error("no other region in this core's zones can serve the shards of region {}: use a core in \
+     a zone that it shares with other regions", region.0)]
     NothingToDo { region: RegionId },
-    /// It is lost, and these frames may be with it. Nothing was decided.
-    #[error("region {} is lost, and what had not come over would be missing until it returns: accept that, or bring it back", region.0)]
+    /// The region is lost, and these shards may have frames that were not replicated. Nothing was
+    /// changed.
+    #[error("region {} is lost, and data that was not replicated would be missing until it returns: \
+     accept the loss, or restore the region", region.0)]
     WouldLose { region: RegionId, shards: Vec<ShardLossEstimate> },
-    /// It has no live core to take its shards back. Nothing was decided.
-    #[error("no core of region {} is alive: bring it back first", region.0)]
+    /// The region has no live core to take its shards back. Nothing was changed.
+    #[error("no core of region {} is alive: restore the region first", region.0)]
     NotBack { region: RegionId },
-    /// It still lacks frames from while it was away. Nothing was decided.
-    #[error("region {} is still catching up, and goes on with it by itself; ask again later. Frames that it lacks: {}", region.0,
-        lacking.iter().map(|(shard, frames)| format!("{frames} of {shard}")).collect::<Vec<_>>().join(", "))]
-    NotCaughtUp { region: RegionId, lacking: Vec<(ShardId, u64)> },
-    /// The store failed; the decision may have been written.
+    /// The region is still missing frames written during its outage. Nothing was changed.
+    #[error("region {} is still catching up; try again later. Missing frames: {}", region.0,
+        lagging.iter().map(|(shard, frames)| format!("{frames} of {shard}")).collect::<Vec<_>>().join(", "))]
+    NotCaughtUp { region: RegionId, lagging: Vec<(ShardId, u64)> },
+    /// The store failed. The decision may or may not have been written.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// It is decided, and goes on by itself; these shards have not changed hands yet.
-    #[error("decided, but not all shards have changed hands within {} s: {}", SETTLE_TIMEOUT.as_secs(), waiting.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))]
+    /// The decision was written and remains in effect, but these shards have not changed owner yet.
+    #[error("the decision is recorded, but not all shards changed owner within {} s: {}", SETTLE_TIMEOUT.as_secs(), waiting.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))]
     Unsettled { waiting: Vec<ShardId> },
 }
 
-/// The decisions, as one core reads and takes them. Cheap to clone.
+/// Reads and writes failover decisions on one core. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Failover {
     node: NodeId,
@@ -129,7 +136,7 @@ impl Failover {
                 match self.store.failed_over(*zone).await {
                     Ok(regions) => now.extend(regions.into_iter().map(|region| (*zone, region))),
                     Err(error) => {
-                        tracing::debug!(%error, zone = zone.0, "failover decisions cannot be read, keeping the last known");
+                        tracing::debug!(%error, zone = zone.0, "failed to read failover decisions, keeping the last known ones");
                         now.extend(known.borrow().iter().filter(|(known, _)| known == zone));
                     }
                 }
@@ -152,7 +159,7 @@ impl Failover {
         }
     }
 
-    /// Zones in which this core's region and another could serve each other's shards.
+    /// Returns the zones that contain this core's region and at least one other region.
     fn zones(&self) -> impl Iterator<Item = ZoneId> + '_ {
         let zones = self.world.zones.iter();
         zones
@@ -160,7 +167,7 @@ impl Failover {
             .map(|zone| zone.id)
     }
 
-    /// The single-region shards homed in a region, in zones of this core.
+    /// Returns the single-region shards that are homed in `region` and belong to this core's zones.
     fn shards(&self, region: RegionId) -> Result<Vec<ShardId>, FailoverError> {
         let zones: Vec<ZoneId> = self.zones().collect();
         let homed = self.world.shards_homed_in(region).into_iter();
@@ -170,7 +177,7 @@ impl Failover {
         if shards.is_empty() { Err(FailoverError::NothingToDo { region }) } else { Ok(shards) }
     }
 
-    /// What a failover would leave missing now. Decides nothing, in no zone.
+    /// Estimates the data that a failover would lose now, without writing a decision.
     pub(crate) async fn preview(&self, region: RegionId) -> Result<FailoverReport, FailoverError> {
         let shards = self.shards(region)?;
         let planned = self.is_alive(region);
@@ -185,11 +192,12 @@ impl Failover {
         Ok(FailoverReport { zones: Vec::new(), planned, shards: outlook })
     }
 
-    /// Lets other regions serve the single-region shards of a region, and waits until they do.
-    /// Dropped, a decision that was written stands.
+    /// Fails over the single-region shards of a region, and waits until other regions serve them.
+    /// If the future is dropped, a decision that was already written remains in effect.
     ///
     /// # Errors
-    /// Why not. Without `accept_loss` nothing is decided about a region without a live core.
+    /// See [`FailoverError`]. A region without a live core is failed over only if `accept_loss` is
+    /// set.
     pub(crate) async fn fail_over(
         &self,
         region: RegionId,
@@ -204,10 +212,11 @@ impl Failover {
         tracing::warn!(region = region.0, planned, "failed over");
         let settled = tokio::select! {
             settled = self.settled(&shards, |acting| acting != region) => settled,
-            // Nobody has accepted this loss, and no shard is taken before its leases have run out.
+            // The operator has not accepted data loss. Cancelling is still possible, because no
+            // shard is taken over before its leases expire.
             () = self.lost(region), if planned && !accept_loss => {
                 self.decide(&shards, region, false).await?;
-                tracing::warn!(region = region.0, "lost during its failover, cancelling it");
+                tracing::warn!(region = region.0, "region was lost during a planned failover, cancelling the failover");
                 let mut outlook = Vec::with_capacity(shards.len());
                 for shard in &shards {
                     outlook.push(self.estimate(*shard).await?);
@@ -232,11 +241,11 @@ impl Failover {
         }
     }
 
-    /// Waits until the region has caught up, cancels the failover, and waits until the region
-    /// serves its shards again. Dropped as [`Failover::fail_over`].
+    /// Waits until the region has caught up, reverts the failover, and waits until the region
+    /// serves its shards again. Cancellation behaves as in [`Failover::fail_over`].
     ///
     /// # Errors
-    /// Why not.
+    /// See [`FailoverError`].
     pub(crate) async fn fail_back(
         &self,
         region: RegionId,
@@ -256,30 +265,33 @@ impl Failover {
         Ok(FailoverReport { zones, planned: true, shards: outlook })
     }
 
-    /// Waits until the region's followers lack hardly any frames: a claim has to read the rest.
+    /// Waits until the region's followers are almost caught up, because a claim must read the
+    /// remaining frames.
     async fn caught_up(&self, shards: &[ShardId], region: RegionId) -> Result<(), FailoverError> {
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         loop {
-            let mut lacking = Vec::new();
+            let mut lagging = Vec::new();
             for shard in shards {
-                // A server of the store that has just returned may stall for seconds.
-                let lacks = retry_within(READ_TIMEOUT, || self.lacks(*shard, region)).await?;
-                if lacks > LACKS_MAX {
-                    lacking.push((*shard, lacks));
+                // A store server that has just restarted may stall for seconds.
+                let lag_frames =
+                    retry_within(READ_TIMEOUT, || self.lag_frames(*shard, region)).await?;
+                if lag_frames > LAG_FRAMES_MAX {
+                    lagging.push((*shard, lag_frames));
                 }
             }
-            if lacking.is_empty() {
+            if lagging.is_empty() {
                 return Ok(());
             }
             if Instant::now() >= deadline {
-                return Err(FailoverError::NotCaughtUp { region, lacking });
+                return Err(FailoverError::NotCaughtUp { region, lagging });
             }
             tokio::time::sleep(SETTLE_POLL_INTERVAL).await;
         }
     }
 
-    /// How many acknowledged frames of a shard a region does not have, or has not projected.
-    async fn lacks(&self, shard: ShardId, region: RegionId) -> Result<u64, StoreError> {
+    /// Returns how many acknowledged frames of a shard the region has not received or not
+    /// projected.
+    async fn lag_frames(&self, shard: ShardId, region: RegionId) -> Result<u64, StoreError> {
         let lease = self.store.lease(shard).await?;
         let Some(acting) =
             lease.acting.map(|acting| acting.region).filter(|acting| *acting != region)
@@ -308,7 +320,8 @@ impl Failover {
         Ok(zones)
     }
 
-    /// Waits until the last term of every shard began in such a region. Returns the owners.
+    /// Waits until the latest term of every shard is in a region that matches `is_there`. Returns
+    /// the owners.
     async fn settled(
         &self,
         shards: &[ShardId],
@@ -349,7 +362,8 @@ impl Failover {
         })
     }
 
-    /// What would be missing if the first successor with a live core went on from what it has.
+    /// Estimates the data loss if the first successor region with a live core continued from its
+    /// replica.
     async fn estimate(&self, shard: ShardId) -> Result<ShardLossEstimate, FailoverError> {
         let lost = self.live().with_failed_over(FailedOver::from([(shard.zone, shard.home)]));
         let order = placement::region_order(&self.world, &shard, &lost);
@@ -381,25 +395,26 @@ impl Failover {
     }
 }
 
-/// Where the rows replicated without a hole end, from this slot on, and when the last was ordered.
+/// Returns the end of the contiguous run of replicated rows that starts at `from`, and the
+/// timestamp of the last row.
 async fn end(
     store: &Arc<dyn Store>,
     shard: ShardId,
     lease: &Lease,
     from: Slot,
 ) -> Result<(Slot, Option<u64>), StoreError> {
-    // The row before it is read for its time.
+    // Start one row earlier to get its timestamp.
     let (mut end, mut last_ts_ms) = (Slot(from.0.saturating_sub(1)), None);
     loop {
         let before = end;
-        let rows = store.read_log(shard, end, ROWS_AT_ONCE).await?;
+        let rows = store.read_log(shard, end, ROWS_PER_READ).await?;
         for row in &rows {
             if row.at.slot == end && lease.starts.owns(row.at) {
                 end = end.next();
                 last_ts_ms = LogFrame::from_row(row).ok().map(|frame| frame.ts_ms).or(last_ts_ms);
             }
         }
-        if rows.len() < ROWS_AT_ONCE || end == before {
+        if rows.len() < ROWS_PER_READ || end == before {
             return Ok((end.max(from), last_ts_ms));
         }
     }

@@ -1,20 +1,21 @@
-//! Replicates single-region shards served elsewhere: projects their logs here as they are
-//! replicated, and records the position that a takeover by this region would resume from
-//! ([`Mark::Follower`]; the owner writes the serving region's). The serving region's own
-//! projections may be replicated before the log rows that they stem from, or never; a takeover
-//! resumes from the mark, and so from nothing that is not here.
+//! Replicates single-region shards that are served in other regions. A follower projects their logs
+//! locally as the rows arrive, and records the position from which a takeover by this region would
+//! resume ([`Mark::Follower`]; the owner writes this mark for the serving region). The serving
+//! region's own projections may be replicated before the log rows that they derive from, or never.
+//! Because a takeover resumes from the mark, it never depends on data that is missing here.
 //!
-//! One core of the region follows each shard. A row is taken when it was acknowledged, as far as
-//! that is known here (R6). A row that is missing for a while is fetched from the serving region
-//! and written here, which mends stores that lose hints. If the log has been trimmed there, because
-//! this region was away for longer, the frames are rebuilt from the projections there
-//! ([`super::rebuild`]). A cursor behind a fork goes back to the fork.
+//! One core of the region follows each shard. A row is processed only once this region knows that
+//! it was acknowledged (R6). A row that stays missing for a while is fetched from the serving
+//! region and written locally, which repairs stores that lose hinted writes. If this region was
+//! down for so long that the serving region has trimmed its log, the frames are rebuilt from that
+//! region's projections ([`consumer::rebuild`]). A cursor that is past a fork is rewound to the
+//! fork.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conversation::consumer::{Consumer, Then};
+use conversation::consumer::{ConsumeStatus, Consumer};
 use conversation::log::{LogFrame, LogFrameError};
 use conversation::rebuild::Gap;
 use conversation::shard::{Lease, Starts};
@@ -32,18 +33,18 @@ use crate::projector::project_frames;
 use crate::status::FollowerStatus;
 use consumer::rebuild::{REBUILD_AFTER, Rebuild};
 
-/// Between two reads of a shard that is caught up.
+/// Polling interval for a shard that is caught up.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Between two reads of the serving region's committed mark.
+/// Polling interval for the serving region's committed mark.
 const SOURCE_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// A row that is missing for longer is fetched from the serving region.
+/// A row that is missing for longer than this is fetched from the serving region.
 const FETCH_AFTER: Duration = Duration::from_secs(5);
-const SHARDS_AT_ONCE: usize = 8;
-const ROWS_AT_ONCE: usize = 256;
-const FRAMES_AT_ONCE: usize = 16;
+const CONCURRENT_SHARDS_MAX: usize = 8;
+const ROWS_PER_READ: usize = 256;
+const CONCURRENT_APPENDS_MAX: usize = 16;
 
-/// The slot before which a region has the whole shard, log and projections, if it is not served
-/// there.
+/// Returns the slot before which a region that does not serve the shard has its complete log and
+/// projections.
 pub(crate) async fn followed(
     store: &Arc<dyn Store>,
     shard: ShardId,
@@ -54,7 +55,7 @@ pub(crate) async fn followed(
     Ok(starts.bound(mark.unwrap_or_default()))
 }
 
-/// The slot before which everything is acknowledged, as far as a region knows.
+/// Returns the slot before which everything is acknowledged, according to the region `known_in`.
 pub(crate) async fn acknowledged(
     store: &Arc<dyn Store>,
     shard: ShardId,
@@ -65,13 +66,13 @@ pub(crate) async fn acknowledged(
     Ok(starts.bound(mark.unwrap_or_default()))
 }
 
-/// The shards that one core follows. Cheap to clone.
+/// A handle to the followers on one core. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Followers {
     followed: watch::Receiver<Followed>,
 }
 
-/// What this core knows of the shards that it follows.
+/// The published state of the shards that this core follows.
 #[derive(Default)]
 struct Followed {
     status: Vec<FollowerStatus>,
@@ -87,7 +88,10 @@ impl Followers {
         tasks: &Tasks,
     ) -> Self {
         let (out, followed) = watch::channel(Followed::default());
-        tasks.spawn_until_stop("followers", follow(Follow { node, world, mesh, store }, out));
+        tasks.spawn_until_stop(
+            "followers",
+            follow(FollowerContext { node, world, mesh, store }, out),
+        );
         Self { followed }
     }
 
@@ -95,47 +99,47 @@ impl Followers {
         self.followed.borrow().status.clone()
     }
 
-    /// The starts of a shard, as read last; none: this core does not follow it.
+    /// Returns the term starts of a shard as last read, or `None` if this core does not follow it.
     pub(crate) fn starts(&self, shard: &ShardId) -> Option<Starts> {
         self.followed.borrow().starts.get(shard).cloned()
     }
 }
 
-struct Follow {
+struct FollowerContext {
     node: NodeId,
     world: Arc<World>,
     mesh: Mesh,
     store: Arc<dyn Store>,
 }
 
-/// One shard.
-struct Following {
+/// The state of the follower of one shard.
+struct ShardFollower {
     consumer: Consumer,
-    /// As read when an unknown epoch was met last.
+    /// The shard's lease as last read. It is read again when an unknown epoch appears.
     lease: Lease,
     status: FollowerStatus,
-    /// The committed mark that the serving region told last.
-    told: Option<Position>,
-    ask_at: Instant,
-    /// Since when the next row is missing.
+    /// The committed mark last read from the serving region.
+    source_mark: Option<Position>,
+    poll_source_at: Instant,
+    /// When the next row was first found to be missing.
     missing_since: Option<Instant>,
-    /// The last slot that was fetched.
+    /// The last slot that was fetched from the serving region.
     fetched: Option<Slot>,
-    /// Under way, from the projections of that region.
+    /// The rebuild in progress, and the region whose projections it reads.
     rebuild: Option<(RegionId, Rebuild)>,
 }
 
-/// Why it cannot go on now.
+/// The reason why a follower cannot make progress.
 #[derive(Debug, thiserror::Error)]
-enum Stuck {
+enum FollowError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("a row cannot be read: {0}")]
+    #[error("failed to decode a log row: {0}")]
     Row(#[from] LogFrameError),
 }
 
-async fn follow(follow: Follow, followed: watch::Sender<Followed>) {
-    let mut known: HashMap<ShardId, Following> = HashMap::new();
+async fn follow(follow: FollowerContext, followed: watch::Sender<Followed>) {
+    let mut known: HashMap<ShardId, ShardFollower> = HashMap::new();
     loop {
         let mine = follow.mine();
         known.retain(|shard, _| mine.contains(shard));
@@ -144,7 +148,8 @@ async fn follow(follow: Follow, followed: watch::Sender<Followed>) {
             let follow = &follow;
             async move { (shard, follow.step(shard, following).await) }
         });
-        let steps: Vec<_> = stream::iter(steps).buffer_unordered(SHARDS_AT_ONCE).collect().await;
+        let steps: Vec<_> =
+            stream::iter(steps).buffer_unordered(CONCURRENT_SHARDS_MAX).collect().await;
         let mut behind = false;
         for (shard, step) in steps {
             match step {
@@ -152,8 +157,10 @@ async fn follow(follow: Follow, followed: watch::Sender<Followed>) {
                     behind |= more;
                     known.insert(shard, following);
                 }
-                // It begins again from its mark.
-                Err(stuck) => tracing::debug!(%shard, %stuck, "cannot follow now, retrying"),
+                // The follower restarts from its stored mark.
+                Err(error) => {
+                    tracing::debug!(%shard, %error, "failed to follow the shard, retrying")
+                }
             }
         }
         let mut status: Vec<_> = known.values().map(|following| following.status).collect();
@@ -166,8 +173,8 @@ async fn follow(follow: Follow, followed: watch::Sender<Followed>) {
     }
 }
 
-impl Follow {
-    /// The shards that this core follows, as it sees the membership.
+impl FollowerContext {
+    /// Returns the shards that this core should follow, according to its view of the membership.
     fn mine(&self) -> Vec<ShardId> {
         let live = {
             let membership = self.mesh.membership();
@@ -187,34 +194,36 @@ impl Follow {
         mine.collect()
     }
 
-    /// Takes at most a page of what was replicated. Returns whether there is more.
+    /// Processes at most one page of replicated rows. Also returns whether more are available.
     async fn step(
         &self,
         shard: ShardId,
-        following: Option<Following>,
-    ) -> Result<(Following, bool), Stuck> {
+        following: Option<ShardFollower>,
+    ) -> Result<(ShardFollower, bool), FollowError> {
         let mut following = match following {
             Some(following) => following,
             None => self.begin(shard).await?,
         };
         let here = self.store.mark(shard, &Mark::Committed).await?;
-        let asked_ms = clock::unix_ms();
-        let told = if Instant::now() >= following.ask_at {
-            self.ask(shard, &mut following).await
+        let polled_ms = clock::unix_ms();
+        let source_mark = if Instant::now() >= following.poll_source_at {
+            self.read_source_mark(shard, &mut following).await
         } else {
             None
         };
-        following.told = told.or(following.told);
-        let Some(committed) = here.max(following.told) else { return Ok((following, false)) };
+        following.source_mark = source_mark.or(following.source_mark);
+        let Some(committed) = here.max(following.source_mark) else {
+            return Ok((following, false));
+        };
         if following.lease.starts.last().is_none_or(|(epoch, _)| epoch < committed.epoch) {
             following.lease = self.store.lease(shard).await?;
         }
-        // A shard served by this region is projected by its owner.
+        // A shard that is served in this region is projected by its owner.
         if following.lease.acting.is_some_and(|acting| acting.region == self.node.region) {
             following.status = FollowerStatus { serves: true, ..following.status };
             return Ok((following, false));
         }
-        // That owner has moved the mark, and trimmed the log behind our cursor.
+        // The local owner has advanced the mark, and may have trimmed the log past our cursor.
         if following.status.serves {
             return Ok((self.begin(shard).await?, true));
         }
@@ -223,22 +232,24 @@ impl Follow {
         {
             return self.rebuild(source, rebuild, following).await;
         }
-        let fresh = told.map(|told| (told, asked_ms));
+        let fresh = source_mark.map(|source_mark| (source_mark, polled_ms));
         self.take_page(shard, following, committed, fresh).await
     }
 
-    /// `fresh`: the committed mark that the serving region has just told, and when it was asked.
+    /// Projects the next page of the log. `fresh` is the committed mark that was just read from the
+    /// serving region, with the time at which the read started.
     async fn take_page(
         &self,
         shard: ShardId,
-        mut following: Following,
+        mut following: ShardFollower,
         committed: Position,
         fresh: Option<(Position, u64)>,
-    ) -> Result<(Following, bool), Stuck> {
-        let rows = self.store.read_log(shard, following.consumer.next_slot(), ROWS_AT_ONCE).await?;
+    ) -> Result<(ShardFollower, bool), FollowError> {
+        let rows =
+            self.store.read_log(shard, following.consumer.next_slot(), ROWS_PER_READ).await?;
         let mut reading = following.consumer;
         let taken =
-            reading.take(&rows, rows.len() < ROWS_AT_ONCE, &following.lease.starts, committed);
+            reading.take(&rows, rows.len() < ROWS_PER_READ, &following.lease.starts, committed);
         let frames =
             taken.rows.iter().map(|row| LogFrame::from_row(row)).collect::<Result<Vec<_>, _>>()?;
         let last_ts_ms = frames.last().map(|frame| frame.ts_ms);
@@ -249,17 +260,19 @@ impl Follow {
                 .write_mark(shard, &Mark::Follower(self.node.region), reading.cursor())
                 .await?;
         }
-        if let Some((told, asked_ms)) = fresh
-            && reading.next_slot() >= following.lease.starts.bound(told)
+        if let Some((source_mark, polled_ms)) = fresh
+            && reading.next_slot() >= following.lease.starts.bound(source_mark)
         {
-            // The mark may lag behind the acknowledgements of the last second.
-            let as_of_ms = asked_ms.saturating_sub(1_000);
+            // The mark may not include the acknowledgements of the last second.
+            let as_of_ms = polled_ms.saturating_sub(1_000);
             self.store.write_fresh_as_of(shard, self.node.region, as_of_ms).await?;
         }
         let more = match taken.then {
-            Then::Hole(slot) => self.on_hole(shard, &mut following, slot, committed).await?,
-            Then::ReadOn => taken_frames > 0,
-            Then::CaughtUp | Then::StaleStarts(_) => {
+            ConsumeStatus::Hole(slot) => {
+                self.on_hole(shard, &mut following, slot, committed).await?
+            }
+            ConsumeStatus::ReadOn => taken_frames > 0,
+            ConsumeStatus::CaughtUp | ConsumeStatus::StaleStarts(_) => {
                 following.missing_since = None;
                 false
             }
@@ -279,64 +292,70 @@ impl Follow {
         Ok((following, more))
     }
 
-    /// A committed row is missing here. Returns whether to go on at once.
+    /// Handles a committed row that is missing in this region. Returns whether to continue without
+    /// a delay.
     async fn on_hole(
         &self,
         shard: ShardId,
-        following: &mut Following,
+        following: &mut ShardFollower,
         slot: Slot,
         committed: Position,
-    ) -> Result<bool, Stuck> {
+    ) -> Result<bool, FollowError> {
         let since = *following.missing_since.get_or_insert_with(Instant::now);
         let fetched = since.elapsed() >= FETCH_AFTER
             && self.fetch(shard, &following.lease, slot, committed).await?;
         if !fetched && since.elapsed() >= FETCH_AFTER + REBUILD_AFTER {
             following.rebuild = self.begin_rebuild(shard, &following.lease, slot).await?;
         }
-        // A row that was fetched before may take a while to show here.
+        // A row that was already fetched may take a while to become visible here.
         let is_new = fetched && following.fetched.replace(slot) != Some(slot);
         Ok(following.rebuild.is_some() || is_new)
     }
 
-    /// Asks the serving region for its committed mark. A lost region does not answer.
-    async fn ask(&self, shard: ShardId, following: &mut Following) -> Option<Position> {
-        following.ask_at = Instant::now() + SOURCE_POLL_INTERVAL;
-        // A region that served it before would tell an older mark.
+    /// Reads the committed mark from the serving region. Returns `None` if that region is
+    /// unreachable.
+    async fn read_source_mark(
+        &self,
+        shard: ShardId,
+        following: &mut ShardFollower,
+    ) -> Option<Position> {
+        following.poll_source_at = Instant::now() + SOURCE_POLL_INTERVAL;
+        // Refresh the lease first, because a previous serving region would return a stale mark.
         following.lease = self.store.lease(shard).await.ok()?;
         let source = following.lease.acting?.region;
         if source == self.node.region {
             return None;
         }
-        let told = self.store.at(source).mark(shard, &Mark::Committed).await;
-        told.inspect_err(|error| tracing::debug!(%shard, %error, "the serving region does not tell its committed mark"))
+        let source_mark = self.store.at(source).mark(shard, &Mark::Committed).await;
+        source_mark.inspect_err(|error| tracing::debug!(%shard, %error, "failed to read the committed mark from the serving region"))
             .ok()
             .flatten()
     }
 
-    /// Copies a page of rows from the serving region, from this slot on. Committed rows are the
-    /// same everywhere. Returns whether there were any.
+    /// Copies a page of rows, starting at `from`, from the serving region. This is safe because
+    /// committed rows are identical in all regions. Returns whether any row was copied.
     async fn fetch(
         &self,
         shard: ShardId,
         lease: &Lease,
         from: Slot,
         committed: Position,
-    ) -> Result<bool, Stuck> {
+    ) -> Result<bool, FollowError> {
         let Some(source) = lease.acting.map(|acting| acting.region) else { return Ok(false) };
-        let rows = self.store.at(source).read_log(shard, from, ROWS_AT_ONCE).await?;
+        let rows = self.store.at(source).read_log(shard, from, ROWS_PER_READ).await?;
         let before = from
             .0
             .checked_sub(1)
             .and_then(|slot| lease.starts.owner_of(Slot(slot)))
             .unwrap_or_default();
         let mut reading = Consumer::new(Some(Position { epoch: before, slot: from }));
-        let taken = reading.take(&rows, rows.len() < ROWS_AT_ONCE, &lease.starts, committed);
+        let taken = reading.take(&rows, rows.len() < ROWS_PER_READ, &lease.starts, committed);
         let writes: Vec<_> = taken
             .rows
             .iter()
             .map(|row| self.store.append(shard, row.at, row.frame.clone()))
             .collect();
-        stream::iter(writes).buffer_unordered(FRAMES_AT_ONCE).try_collect::<()>().await?;
+        stream::iter(writes).buffer_unordered(CONCURRENT_APPENDS_MAX).try_collect::<()>().await?;
         metrics::counter!("hearth_follower_fetched_rows_total").increment(taken.rows.len() as u64);
         if !taken.rows.is_empty() {
             tracing::info!(
@@ -350,7 +369,7 @@ impl Follow {
         Ok(!taken.rows.is_empty())
     }
 
-    /// Begins a rebuild, if the serving region has projected this slot.
+    /// Starts a rebuild if the serving region has projected the slot `from`.
     async fn begin_rebuild(
         &self,
         shard: ShardId,
@@ -365,24 +384,24 @@ impl Follow {
         Ok((from < until).then(|| (source, Rebuild::new(store, gap))))
     }
 
-    /// Projects a part of a rebuild; the mark moves past it when all is projected. Returns whether
-    /// to go on at once.
+    /// Projects the next part of a rebuild, and advances the mark once the rebuild is complete.
+    /// Also returns whether to continue without a delay.
     async fn rebuild(
         &self,
         source: RegionId,
         mut rebuild: Rebuild,
-        mut following: Following,
-    ) -> Result<(Following, bool), Stuck> {
+        mut following: ShardFollower,
+    ) -> Result<(ShardFollower, bool), FollowError> {
         let shard = following.status.shard;
         let mut frames = Vec::new();
         let (mut is_whole, mut waits) = (false, false);
-        while frames.len() < ROWS_AT_ONCE && !is_whole && !waits {
+        while frames.len() < ROWS_PER_READ && !is_whole && !waits {
             match rebuild.next().await {
                 Ok(Some(frame)) => frames.push(frame),
                 Ok(None) => is_whole = true,
-                // What was taken so far is kept.
-                Err(not_now) => {
-                    tracing::warn!(%shard, %not_now, "rebuild of trimmed log rows waits");
+                // The frames rebuilt so far are kept.
+                Err(error) => {
+                    tracing::warn!(%shard, %error, "failed to rebuild trimmed log rows, retrying");
                     waits = true;
                 }
             }
@@ -400,7 +419,7 @@ impl Follow {
         Ok((following, !waits))
     }
 
-    async fn begin(&self, shard: ShardId) -> Result<Following, StoreError> {
+    async fn begin(&self, shard: ShardId) -> Result<ShardFollower, StoreError> {
         let cursor: Option<Position> =
             self.store.mark(shard, &Mark::Follower(self.node.region)).await?;
         let lease = self.store.lease(shard).await?;
@@ -409,12 +428,12 @@ impl Follow {
         let next = consumer.next_slot().0;
         let status =
             FollowerStatus { shard, next, committed: next, last_ts_ms: None, serves: false };
-        Ok(Following {
+        Ok(ShardFollower {
             consumer,
             lease,
             status,
-            told: None,
-            ask_at: Instant::now(),
+            source_mark: None,
+            poll_source_at: Instant::now(),
             missing_since: None,
             fetched: None,
             rebuild: None,

@@ -1,20 +1,22 @@
-//! Answers edges from the rows of this region about conversations that are served in another. So a
-//! page of history crosses no ocean, and can be read while the region that serves it is lost.
+//! Serves reads for edges from this region's replica of conversations that are served in another
+//! region. A page of history then needs no cross-region request, and stays readable while the
+//! serving region is down.
 //!
-//! The edge says how far it knows the conversation. Rows of the same changes reach the regions of a
-//! zone at different times, and some may be missing here. So a page is answered only when
-//! [every change behind it](conversation::completeness) is here, and is refused otherwise: then the
-//! edge asks the owner. It is never shown more than the edge knows, so who was removed since finds
-//! nothing that was said after that.
+//! The edge sends the version up to which it knows the conversation. The rows of a change reach the
+//! regions of a zone at different times, and some may be missing here. A page is therefore served
+//! only if [every change that affects it](conversation::completeness) is present. Otherwise it is
+//! rejected, and the edge falls back to the owner. A response never goes past the edge's version,
+//! so a removed member cannot read messages sent after their removal.
 
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-use conversation::completeness::{Part, Revisions};
+use conversation::completeness::{ChangeRange, Revisions};
 use conversation::inbox::search::Search;
 use conversation::sequencer::Conversation;
 use lru::LruCache;
 use mesh::WallClock;
+use parking_lot::{Mutex, MutexGuard};
 use store::{Store, StoreError};
 use tokio::sync::Semaphore;
 use wire::command::{Actor, Answer, Query, Refusal};
@@ -29,23 +31,24 @@ use crate::reads::thread::ThreadPage;
 use crate::reads::{Page, Pages, Read};
 use shard_client::ShardClient;
 
-/// Changes that are looked at for one answer, at most. Their rows are small, and are read once: who
-/// scrolls back needs those of one page more each time. Beyond that the owner is asked.
+/// Maximum number of changes checked for one response. Beyond that, the edge falls back to the
+/// owner. The rows are small and are read only once, so scrolling back reads only the changes of
+/// one more page each time.
 const CHANGES_MAX: usize = 4_096;
-/// Edited messages that are compared with their edits for one answer.
+/// Maximum number of edited messages that are compared with their edits for one response.
 const REVISED_MAX: usize = 1_024;
-/// Conversations of which it is remembered what is here.
-const WHOLE_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("it is not zero");
+/// Maximum number of conversations whose verified range of changes is cached.
+const VERIFIED_RANGES_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("the value is non-zero");
 
-/// See the module.
+/// Serves reads from this region's replica.
 pub(crate) struct Replica {
-    /// Over the region's own rows.
+    /// Reads only this region's rows.
     pages: Pages,
     followers: Followers,
     wall_clock: WallClock,
-    /// A part of each conversation of which nothing is missing here.
-    whole: Mutex<LruCache<ConversationId, Part>>,
-    /// One permit an answer that is being made; the others wait.
+    /// For each conversation, a range of changes that is known to be complete in this region.
+    whole: Mutex<LruCache<ConversationId, ChangeRange>>,
+    /// One permit per request that is being served. Other requests wait.
     turns: Semaphore,
 }
 
@@ -59,11 +62,13 @@ impl Replica {
     ) -> Self {
         let reading = Arc::new(Semaphore::new(at_once));
         let pages = Pages { store: store.here(), shard_client, reading };
-        let (whole, turns) = (Mutex::new(LruCache::new(WHOLE_MAX)), Semaphore::new(at_once));
+        let (whole, turns) =
+            (Mutex::new(LruCache::new(VERIFIED_RANGES_MAX)), Semaphore::new(at_once));
         Self { pages, followers, wall_clock, whole, turns }
     }
 
-    /// The answer for a member, or a refusal when not all that it needs is here.
+    /// Serves a query for a member, or returns an error if some of the required data is not in this
+    /// region.
     pub(crate) async fn answer(
         &self,
         reader: Actor,
@@ -71,7 +76,7 @@ impl Replica {
         query: Query,
         as_of: AsOf,
     ) -> Outcome {
-        // Never closed.
+        // The semaphore is never closed.
         let _turn = self.turns.acquire().await;
         let answer = match self.prepare(reader, conversation, query, as_of).await {
             Ok(Some((read, shown))) => {
@@ -80,25 +85,25 @@ impl Replica {
             }
             Ok(None) => None,
             Err(error) => {
-                tracing::debug!(%error, "the rows of this region cannot be read");
+                tracing::debug!(%error, "failed to read from the local replica");
                 None
             }
         };
         let outcome = if answer.is_some() { "answered" } else { "behind" };
         metrics::counter!("hearth_replica_reads_total", "outcome" => outcome).increment(1);
         answer.ok_or_else(|| {
-            Refusal::new(ErrorCode::HomeUnavailable, "this region has not followed so far")
+            Refusal::new(ErrorCode::HomeUnavailable, "this region's replica has not caught up yet")
         })
     }
 
-    /// What to read, if all changes behind it are here.
+    /// Returns the read to perform, or `None` if a change that affects it is missing.
     async fn prepare(
         &self,
         reader: Actor,
         conversation: ConversationId,
         query: Query,
         as_of: AsOf,
-    ) -> Result<Option<(Read, Shown)>, StoreError> {
+    ) -> Result<Option<(Read, ExpectedContent)>, StoreError> {
         let (head_seq, head_ver) = (as_of.seq, as_of.ver);
         let heads = (head_seq, head_ver);
         Ok(match query {
@@ -111,14 +116,14 @@ impl Replica {
                 }
                 let reader = notes.then_some(reader.user);
                 let read = Read::History { conversation, page, reader, head_seq, head_ver };
-                Some((read, Shown::Messages(page)))
+                Some((read, ExpectedContent::Messages(page)))
             }
             Query::Thread { root, before, after, limit } => {
                 let bounds = (before, after, limit);
                 let page = ThreadPage::new((conversation, reader.user), root, bounds, heads);
                 match page {
                     Some(page) if self.has_all_since(conversation, root, as_of).await? => {
-                        Some((Read::Thread(Box::new(page)), Shown::Others))
+                        Some((Read::Thread(Box::new(page)), ExpectedContent::Others))
                     }
                     Some(_) | None => None,
                 }
@@ -126,7 +131,7 @@ impl Replica {
             Query::Changes { after_ver, limit } => {
                 let is_here = self.has_all(conversation, after_ver, as_of).await?;
                 let read = Read::Changes { conversation, after_ver, limit, head_ver, view: None };
-                is_here.then_some((read, Shown::Changes { after_ver }))
+                is_here.then_some((read, ExpectedContent::Changes { after_ver }))
             }
             Query::Recent { after, limit } => {
                 let Some(stream) = self.fold(conversation, as_of).await? else { return Ok(None) };
@@ -134,7 +139,7 @@ impl Replica {
                 let search = Search::new(stream.inbox().clone(), after, limit);
                 let now_ms = self.wall_clock.unix_ms();
                 let recent = Recent { stream: conversation, actor: reader, search, now_ms };
-                Some((Read::Recent(Box::new(recent)), Shown::Others))
+                Some((Read::Recent(Box::new(recent)), ExpectedContent::Others))
             }
             Query::View { .. }
             | Query::Inbox { .. }
@@ -147,7 +152,7 @@ impl Replica {
         })
     }
 
-    /// Whether everything since this message is here.
+    /// Returns whether all changes since the message `seq` are in this region.
     async fn has_all_since(
         &self,
         conversation: ConversationId,
@@ -163,20 +168,20 @@ impl Replica {
         }
     }
 
-    /// Whether all changes after this `ver` that the edge knows are here, and the messages say what
-    /// those made of them.
+    /// Returns whether all changes after `after_ver` that the edge knows of are in this region, and
+    /// the message rows reflect them.
     async fn has_all(
         &self,
         conversation: ConversationId,
         after_ver: u64,
         as_of: AsOf,
     ) -> Result<bool, StoreError> {
-        let wanted = Part { after_ver, to_ver: as_of.ver };
+        let wanted = ChangeRange { after_ver, to_ver: as_of.ver };
         if wanted.count() == 0 {
             return Ok(true);
         }
         let known = self.whole().get(&conversation).copied();
-        let nothing = Part { after_ver, to_ver: after_ver };
+        let nothing = ChangeRange { after_ver, to_ver: after_ver };
         let (missing, together) =
             known.and_then(|known| known.join(wanted)).unwrap_or(([wanted, nothing], wanted));
         for part in missing {
@@ -184,21 +189,22 @@ impl Replica {
                 return Ok(false);
             }
         }
-        // Of the other class a part may be lost with a region, and be replaced.
+        // Single-region ranges are not cached, because their changes can be lost with a region and
+        // replaced.
         if conversation.shard.durability == Durability::MultiRegion {
             self.whole().put(conversation, together);
         }
         Ok(true)
     }
 
-    fn whole(&self) -> MutexGuard<'_, LruCache<ConversationId, Part>> {
-        self.whole.lock().unwrap_or_else(PoisonError::into_inner)
+    fn whole(&self) -> MutexGuard<'_, LruCache<ConversationId, ChangeRange>> {
+        self.whole.lock()
     }
 
     async fn has_part(
         &self,
         conversation: ConversationId,
-        part: Part,
+        part: ChangeRange,
         epoch: Epoch,
     ) -> Result<bool, StoreError> {
         let store = &self.pages.store;
@@ -222,7 +228,7 @@ impl Replica {
         Ok(seqs.is_empty() || revisions.are_in(&store.messages_at(conversation, &seqs).await?))
     }
 
-    /// A user's own stream, made of its changes.
+    /// Rebuilds a user stream by applying its changes.
     async fn fold(
         &self,
         stream: ConversationId,
@@ -244,21 +250,22 @@ impl Replica {
     }
 }
 
-/// What an answer shows. A change may be here, and not yet the message that it names.
-enum Shown {
+/// The expected content of a response. It is verified after the read, because a change row may
+/// arrive before the message row that it refers to.
+enum ExpectedContent {
     Messages(Page),
     Changes { after_ver: u64 },
     Others,
 }
 
-impl Shown {
-    /// Whether nothing is missing in the answer.
+impl ExpectedContent {
+    /// Returns whether the response is complete.
     fn accepts(self, answer: &Answer, as_of: AsOf) -> bool {
         match (self, answer) {
             _ if shows_what_is_here() => true,
             (Self::Messages(page), Answer::History { messages, .. }) => page.is_dense(messages),
             (Self::Changes { after_ver }, Answer::Changes { changes, .. }) => {
-                // What a conversation looks like after a change of its members, its owner says.
+                // Only the owner can provide the view that accompanies a membership change.
                 let has_views = changes.iter().any(|it| it.change.event.view_needed());
                 !has_views && (!changes.is_empty() || after_ver >= as_of.ver)
             }
@@ -267,7 +274,7 @@ impl Shown {
     }
 }
 
-/// Only in the simulator's test of its own checker: elsewhere a fail point is nothing.
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
 fn shows_what_is_here() -> bool {
     fail::fail_point!("shows-what-is-here", |_| true);
     false

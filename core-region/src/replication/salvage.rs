@@ -1,15 +1,16 @@
-//! Salvages the frames that a lost region still holds, while the shard is served elsewhere
-//! ([`Salvage`], R7). Each stranded change is offered to the owner task like a request; the task
-//! appends again only what it does not have.
+//! Recovers the frames that only a lost region has, while the shard is served elsewhere
+//! ([`Salvage`], R7). Each stranded change is submitted to the owner task like a request, and the
+//! task appends only those that it does not already have.
 //!
-//! A lost region does not answer for as long as it takes: the fork stays open, and is retried.
+//! A lost region can be unreachable indefinitely. Until it responds, the fork stays open and the
+//! salvage retries.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::log::{LogFrame, LogFrameError, LogRow};
-use conversation::shard::salvage::{Bring, Brought};
+use conversation::shard::salvage::{SalvageOp, SalvageResult};
 use conversation::shard::{Fork, Nonce, Salvage};
 use store::{Store, StoreError};
 use tasks::Backoff;
@@ -18,44 +19,44 @@ use wire::change::{Change, Recorded};
 use wire::command::Refusal;
 use wire::{ConversationId, Epoch, NodeId, ShardId};
 
-use crate::input::{Ask, Input};
-use crate::outbox::{Out, Outbox};
+use crate::input::{Input, OwnerRequest};
+use crate::outbox::{Outbox, Outgoing};
 use crate::status::Progress;
 
-/// Changes offered and not answered.
+/// Maximum number of submitted changes that await a reply.
 const OFFERED_MAX: usize = 256;
 const RETRY_FIRST: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(5);
 
-/// Salvages for one term.
+/// Runs the salvage for one term.
 pub(crate) struct Salvager {
     pub(crate) shard: ShardId,
     pub(crate) node: NodeId,
     pub(crate) store: Arc<dyn Store>,
     pub(crate) progress: Arc<Progress>,
-    /// Of the owner task.
+    /// The request queue of the owner task.
     pub(crate) inputs: mpsc::Sender<Input>,
     pub(crate) epoch: Epoch,
-    /// Of the claim.
+    /// The nonce of the term's claim.
     pub(crate) nonce: Nonce,
 }
 
-/// Why a step failed. It is retried.
+/// The reason why a step failed. Failed steps are retried.
 #[derive(Debug, thiserror::Error)]
-enum NotYet {
+enum StepError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("a stranded row cannot be read: {0}")]
+    #[error("failed to decode a stranded row: {0}")]
     Row(#[from] LogFrameError),
-    #[error("a stranded change was refused: {0:?}")]
+    #[error("a stranded change was rejected: {0:?}")]
     Refused(Refusal),
-    #[error("the term is over")]
-    Over,
+    #[error("the term has ended")]
+    TermEnded,
 }
 
 impl Salvager {
-    /// Salvages these forks, oldest first. Dropped, it leaves the present one open, for the next
-    /// owner.
+    /// Salvages the forks, oldest first. If the future is dropped, the current fork stays open for
+    /// the next owner.
     pub(crate) async fn run(self, forks: Vec<Fork>) {
         for fork in forks {
             self.salvage(fork).await;
@@ -67,11 +68,12 @@ impl Salvager {
         tracing::info!(
             from = from.0,
             start = start.0,
-            "salvage of a fork begins as soon as that region answers"
+            "salvage of a fork will start when the lost region is reachable"
         );
         let mut salvage = Salvage::new(self.epoch, self.nonce, fork);
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
-        // By conversation: from which number on its old numbers name other messages now.
+        // For each conversation, the first seq that has been reassigned to a different message
+        // since the fork.
         let mut first_seqs = HashMap::new();
         while let Some(step) = salvage.next() {
             let brought = match self.perform(step, &mut first_seqs).await {
@@ -82,49 +84,53 @@ impl Salvager {
                 Err(error) => {
                     tracing::debug!(%error, from = from.0, "salvage step failed, retrying");
                     backoff.pause().await;
-                    Brought::Unknown
+                    SalvageResult::Unknown
                 }
             };
             if let Err(unfinished) = salvage.on(brought) {
-                return tracing::info!(%unfinished, "salvage ends unfinished");
+                return tracing::info!(%unfinished, "salvage stopped before completion");
             }
         }
         self.progress.salvaged();
-        tracing::info!(from = from.0, start = start.0, "salvaged: nothing is missing any more");
+        tracing::info!(
+            from = from.0,
+            start = start.0,
+            "salvage complete, all stranded changes are recovered"
+        );
     }
 
     async fn perform(
         &self,
-        step: Bring,
+        step: SalvageOp,
         first_seqs: &mut HashMap<ConversationId, u64>,
-    ) -> Result<Brought, NotYet> {
+    ) -> Result<SalvageResult, StepError> {
         let Self { shard, store, .. } = self;
         Ok(match step {
-            Bring::WriteFence { region, epoch } => {
+            SalvageOp::WriteFence { region, epoch } => {
                 store.at(region).write_fence(*shard, epoch).await?;
-                Brought::Fenced
+                SalvageResult::Fenced
             }
-            Bring::ReadOld { region, from, limit } => {
-                Brought::Old(store.at(region).read_log(*shard, from, limit).await?)
+            SalvageOp::ReadOld { region, from, limit } => {
+                SalvageResult::Old(store.at(region).read_log(*shard, from, limit).await?)
             }
-            Bring::Recover { rows } => {
+            SalvageOp::Recover { rows } => {
                 self.recover(&rows, first_seqs).await?;
-                Brought::Recovered
+                SalvageResult::Recovered
             }
-            Bring::Close { fork, epoch, nonce } => {
-                Brought::Cas(store.close_fork(*shard, epoch, nonce, fork).await?)
+            SalvageOp::Close { fork, epoch, nonce } => {
+                SalvageResult::Cas(store.close_fork(*shard, epoch, nonce, fork).await?)
             }
-            Bring::ReadLease => Brought::Lease(store.lease(*shard).await?),
+            SalvageOp::ReadLease => SalvageResult::Lease(store.lease(*shard).await?),
         })
     }
 
-    /// Offers all changes of these rows, in order, and waits for each answer: by then it is
-    /// acknowledged, or was here.
+    /// Submits all changes in these rows in order and waits for every reply. A reply means that the
+    /// change is acknowledged or was already present.
     async fn recover(
         &self,
         rows: &[LogRow],
         first_seqs: &mut HashMap<ConversationId, u64>,
-    ) -> Result<(), NotYet> {
+    ) -> Result<(), StepError> {
         let frames = rows.iter().map(LogFrame::from_row).collect::<Result<Vec<_>, _>>()?;
         let mut stranded: VecDeque<Change> =
             frames.into_iter().flat_map(|frame| frame.changes).map(Recorded::into_change).collect();
@@ -134,28 +140,28 @@ impl Salvager {
             while open < OFFERED_MAX
                 && let Some(stranded) = stranded.pop_front()
             {
-                let ask = Ask::Recover {
+                let request = OwnerRequest::Recover {
                     rid: 0,
                     first_seq: first_seq(first_seqs, &stranded),
                     stranded: stranded.into(),
                 };
                 outbox.admit().await;
                 self.inputs
-                    .send(Input::new(outbox.clone(), ask, 0))
+                    .send(Input::new(outbox.clone(), request, 0))
                     .await
-                    .map_err(|_| NotYet::Over)?;
+                    .map_err(|_| StepError::TermEnded)?;
                 open += 1;
             }
             if !outbox.take(&mut taken).await {
-                return Err(NotYet::Over);
+                return Err(StepError::TermEnded);
             }
             for out in taken.drain(..) {
                 match out {
-                    Out::Reply { outcome: Ok(_), .. } => open -= 1,
-                    Out::Reply { outcome: Err(refusal), .. } => {
-                        return Err(NotYet::Refused(refusal));
+                    Outgoing::Reply { outcome: Ok(_), .. } => open -= 1,
+                    Outgoing::Reply { outcome: Err(refusal), .. } => {
+                        return Err(StepError::Refused(refusal));
                     }
-                    _ => return Err(NotYet::Over),
+                    _ => return Err(StepError::TermEnded),
                 }
             }
         }
@@ -163,7 +169,8 @@ impl Salvager {
     }
 }
 
-/// The number of the first message of its conversation that was stranded, this one included.
+/// Returns the seq of the first stranded message in the change's conversation, taking this change
+/// into account.
 fn first_seq(first_seqs: &mut HashMap<ConversationId, u64>, stranded: &Change) -> u64 {
     match stranded.event.message() {
         Some(message) => *first_seqs.entry(stranded.conversation).or_insert(message.seq),

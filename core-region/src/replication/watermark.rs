@@ -1,6 +1,7 @@
-//! Replication watermark of a single-region shard: the slot up to which every region of the zone
-//! has the log and its projections. No takeover can lose anything below it (M5). The serving region
-//! counts by what it has projected, each other one by the mark of its [`super::follower`].
+//! The replication watermark of a single-region shard: the slot up to which every region of the
+//! zone has the log and its projections. No takeover can lose anything below it (M5). The serving
+//! region contributes its projected slot, and every other region the mark of its
+//! [`super::follower`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,27 +18,28 @@ use crate::replication::follower::{acknowledged, followed};
 use consumer::Projected;
 use consumer::log_tail::CommittedLog;
 
-/// Between two reads of the followers' marks, while somebody waits.
+/// Polling interval for the followers' marks while a caller is waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// A region that lacks by then what was acknowledged before does not follow.
+/// A region that has not caught up within this time is considered not to be replicating.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// By then an owner has written its committed mark
+/// Time within which an owner has written its committed mark
 /// ([`Limits::committed_every`](crate::Limits::committed_every)).
 const COMMITTED_MARK_DELAY: Duration = Duration::from_secs(1);
 
-/// The watermark as one term of a shard knows it. Cheap to clone.
+/// The watermark of a shard during one term. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct ReplicationWatermark {
-    /// None for multi-region durability: what is projected is everywhere.
+    /// The highest slot that a caller is waiting for. `None` for multi-region durability, where
+    /// every projected change is already replicated.
     requested: Option<Arc<watch::Sender<Slot>>>,
     watermark: watch::Receiver<Slot>,
     projected: Projected,
 }
 
 impl ReplicationWatermark {
-    /// `zone`: all regions of the shard. The other regions' marks are read only while somebody
-    /// [waits](Self::wait_for).
+    /// Starts tracking the watermark. `zone` lists all regions of the shard's zone. The marks of
+    /// other regions are polled only while a caller is [waiting](Self::wait_for).
     pub(crate) fn start(
         tasks: &Tasks,
         log: &CommittedLog,
@@ -64,7 +66,8 @@ impl ReplicationWatermark {
         self.watermark.clone()
     }
 
-    /// Whether the watermark has reached this slot. If not, it is driven there.
+    /// Returns whether the watermark has reached `slot`. If it has not, polling continues in the
+    /// background until it does.
     pub(crate) fn wait_for(&self, slot: Slot) -> bool {
         self.projected.want(slot);
         if let Some(requested) = &self.requested {
@@ -78,7 +81,7 @@ impl ReplicationWatermark {
     }
 }
 
-/// A fail point.
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
 fn here_is_everywhere() -> bool {
     fail::fail_point!("here-is-everywhere", |_| true);
     false
@@ -96,7 +99,7 @@ impl Poll {
             if requested.wait_for(|requested| *requested > known).await.is_err()
                 || requested.has_changed().is_err()
             {
-                // The term is over.
+                // The term has ended.
                 return;
             }
             let projected = self.log.projected.slot();
@@ -111,7 +114,8 @@ impl Poll {
     }
 }
 
-/// The lowest position of these followers. A region whose mark cannot be read counts as 0.
+/// Returns the lowest position of the followers in `regions`. A region whose mark cannot be read
+/// counts as 0.
 pub(crate) async fn min_position(
     store: &Arc<dyn Store>,
     shard: ShardId,
@@ -122,16 +126,17 @@ pub(crate) async fn min_position(
         join_all(regions.iter().map(|&region| followed(store, shard, starts, region))).await;
     let known = slots.into_iter().map(|slot| {
         slot.unwrap_or_else(|error| {
-            tracing::debug!(%error, %shard, "the follower mark of a region cannot be read");
+            tracing::debug!(%error, %shard, "failed to read a region's follower mark");
             Slot(0)
         })
     });
     known.min().unwrap_or(Slot(u64::MAX))
 }
 
-/// Whether all regions of its zone have, within a bound, what is acknowledged of a shard by now,
-/// and go on following it. If not, one of them is lost, cut off, or far behind. An idle shard lacks
-/// nothing, so a follower must show too that it is alive.
+/// Returns whether, within a timeout, all regions of the zone have replicated everything that the
+/// shard has acknowledged so far and are still following it. Otherwise a region is lost,
+/// partitioned or far behind. A follower of an idle shard has no lag even when it is dead, so each
+/// follower must also show that it is alive.
 pub(crate) async fn all_replicas_caught_up(
     store: &Arc<dyn Store>,
     shard: ShardId,
@@ -142,7 +147,7 @@ pub(crate) async fn all_replicas_caught_up(
     }
     let until = Instant::now() + REPLICATION_TIMEOUT;
     let Ok(lease) = store.lease(shard).await else { return false };
-    // A shard that nobody has served yet is empty.
+    // A shard that has never been served is empty.
     let Some(acting) = lease.acting.map(|acting| acting.region) else { return true };
     let others: Vec<RegionId> = zone.iter().copied().filter(|region| *region != acting).collect();
     let Ok(seen) = heartbeats(store, shard, &others).await else { return false };
@@ -167,8 +172,8 @@ pub(crate) async fn all_replicas_caught_up(
     }
 }
 
-/// Each follower's latest marks: its position, and when it was last fully caught up. While a
-/// follower is alive, at least one of them advances.
+/// Returns the latest marks of each follower: its position, and when it was last fully caught up.
+/// While a follower is alive, at least one of them advances.
 async fn heartbeats(
     store: &Arc<dyn Store>,
     shard: ShardId,

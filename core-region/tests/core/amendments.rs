@@ -1,4 +1,4 @@
-//! Messages that are changed while their rows are on the way.
+//! Tests for edits, deletions and reactions on messages that are not projected yet.
 
 use wire::ClientMsgId;
 use wire::change::Event;
@@ -20,15 +20,15 @@ fn edit(name: &str, seq: u64, body: &str) -> UserCommand {
     amend(name, seq, Amendment::Edit(draft))
 }
 
-/// Everything is sent before anything is answered: the messages are not projected when they are
-/// changed.
+/// All requests are sent before any reply is read, so the messages are amended before they are
+/// projected.
 #[tokio::test(start_paused = true)]
-async fn changes_in_flight_with_their_message_are_decided_in_order() {
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge(&node("r1/edge/1"));
+async fn amendments_pipelined_with_their_message_are_decided_in_order() {
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
     let users: Vec<String> = (0..40).map(|n| format!("u{n}")).collect();
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &users.iter().map(String::as_str).collect::<Vec<_>>()).await;
     let mut stream = edge.open(id.shard).await;
     stream.start(&ann, id, send("m-1", "one")).await;
@@ -41,7 +41,7 @@ async fn changes_in_flight_with_their_message_are_decided_in_order() {
     stream.flush().await;
     let answers = stream.answers(3 + 2 * users.len()).await;
     let vers: Vec<u64> = answers.values().cloned().map(|answer| ack(answer).ver).collect();
-    assert!(vers.is_sorted(), "in the order in which they were asked: {vers:?}");
+    assert!(vers.is_sorted(), "versions must follow the request order: {vers:?}");
 
     let reader = actor("demo", "u7");
     let Answer::History { messages, notes, .. } =
@@ -68,13 +68,13 @@ async fn changes_in_flight_with_their_message_are_decided_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_is_read_again_for_an_edit_keeps_its_count_of_reactions() {
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge(&node("r1/edge/1"));
+async fn a_message_reloaded_for_an_edit_keeps_its_reaction_count() {
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let (ann, bob) = (actor("demo", "ann"), actor("demo", "bob"));
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &["bob"]).await;
-    // More than an owner keeps at hand, so it forgets the first.
+    // More messages than an owner caches, so the first one is evicted.
     for seq in 1..=70 {
         edge.send(&ann, id, &format!("m-{seq}"), "one").await;
         ack(edge.ask(&ann, id, react(&format!("r-{seq}"), seq)).await);

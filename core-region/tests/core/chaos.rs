@@ -1,5 +1,5 @@
-//! Owners die again and again under load, over a store that loses, delays and reorders: the checker
-//! that the replay and the simulator use finds nothing.
+//! Kills owners repeatedly under load, on a store that loses, delays and reorders operations. The
+//! checker that the replay and the simulator use must find no violation.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -8,7 +8,7 @@ use std::time::Duration;
 use checker::{Checker, Observed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use store::simulated::Weather;
+use store::simulated::FaultProfile;
 use wire::command::{Actor, UserCommand};
 use wire::stream::FromOwner;
 use wire::{ClientMsgId, ConversationId, Durability, NodeId, RegionId};
@@ -18,7 +18,7 @@ use super::harness::{DEADLINE, Harness, TWO_AT_HOME, node};
 
 const SENDERS: usize = 3;
 const SENDS: usize = 400;
-/// StoreShim two answers, so that the load lasts as long as the dying.
+/// Delay between two replies, so that the load lasts as long as the crashes do.
 const PAUSE: Duration = Duration::from_millis(15);
 const WINDOW: usize = 16;
 const KILLS: usize = 4;
@@ -26,26 +26,27 @@ const KILLS: usize = 4;
 type Shared = Arc<Mutex<Checker>>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_acknowledged_is_lost_doubled_or_reordered_when_owners_die_in_bad_weather() {
+async fn acknowledged_messages_are_not_lost_duplicated_or_reordered_when_owners_crash_on_a_faulty_store()
+ {
     let seed = std::env::var("HEARTH_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("HEARTH_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
-    let mut site = Harness::empty(TWO_AT_HOME);
-    site.add_all();
-    site.settled().await;
+    let mut harness = Harness::empty(TWO_AT_HOME);
+    harness.add_all();
+    harness.settled().await;
     let ms = Duration::from_millis;
-    site.simulated().set_weather(Weather {
+    harness.simulated().set_fault_profile(FaultProfile {
         delay: ms(1)..ms(30),
         lost: 0.03,
         late: 0.05,
         late_by: ms(500)..ms(5_000),
         statement_timeout: ms(400),
-        ..Weather::calm()
+        ..FaultProfile::calm()
     });
-    let shards = site.world.shards_homed_in(RegionId(1));
+    let shards = harness.world.shards_homed_in(RegionId(1));
     let shard = *shards.iter().find(|shard| shard.durability == Durability::MultiRegion).unwrap();
     let checker: Shared = Arc::default();
-    let edges: Vec<Edge> = (1..=3).map(|n| site.edge(&node(&format!("r{n}/edge/9")))).collect();
+    let edges: Vec<Edge> = (1..=3).map(|n| harness.edge(&node(&format!("r{n}/edge/9")))).collect();
     let id = edges[0].group_in(shard);
     let names: Vec<String> = (0..SENDERS).map(|n| format!("user-{n}")).collect();
     edges[0]
@@ -60,17 +61,17 @@ async fn nothing_acknowledged_is_lost_doubled_or_reordered_when_owners_die_in_ba
     }
     for _ in 0..KILLS {
         tokio::time::sleep(ms(random.random_range(200..1_500))).await;
-        let victims: Vec<NodeId> = site.owners(&shard);
+        let victims: Vec<NodeId> = harness.owners(&shard);
         for victim in victims {
-            site.kill(&victim);
+            harness.kill(&victim);
             tokio::time::sleep(ms(random.random_range(0..3_000))).await;
-            site.add(&victim);
+            harness.add(&victim);
         }
     }
     for task in tasks {
         tokio::time::timeout(DEADLINE * 2, task)
             .await
-            .expect("everything is sent and seen in time")
+            .expect("all messages are sent and observed in time")
             .unwrap();
     }
     let report = checker.lock().unwrap().report();
@@ -78,7 +79,8 @@ async fn nothing_acknowledged_is_lost_doubled_or_reordered_when_owners_die_in_ba
     assert_eq!(report.acked, (SENDERS * SENDS) as u64);
 }
 
-/// Sends in order, some at once; what was not answered again, in order.
+/// Sends messages in order, several at a time. After a disconnect, resends the unacknowledged ones
+/// in order.
 async fn write(edge: Edge, id: ConversationId, actor: Actor, lane: u64, checker: Shared) {
     let mut open: VecDeque<(String, UserCommand)> = VecDeque::new();
     let mut next = 0;
@@ -109,7 +111,7 @@ async fn write(edge: Edge, id: ConversationId, actor: Actor, lane: u64, checker:
     }
 }
 
-/// Watches until everything was seen; after a break from the last `ver` on.
+/// Watches until all messages have been observed. After a disconnect, resumes from the last `ver`.
 async fn observe(edge: Edge, id: ConversationId, name: String, checker: Shared) {
     let (mut last_ver, mut seen) = (0, 0);
     while seen < SENDERS * SENDS {
@@ -130,7 +132,7 @@ async fn observe(edge: Edge, id: ConversationId, name: String, checker: Shared) 
                 assert_eq!(
                     delivery.change.ver,
                     last_ver + 1,
-                    "{name}: neither a hole nor a double"
+                    "{name}: gap or duplicate in the feed"
                 );
                 last_ver += 1;
                 if let Some(message) = Observed::of(&delivery.change) {

@@ -1,4 +1,4 @@
-//! What a consumer may do to a shard: lag behind it, and nothing else.
+//! Tests that a faulty consumer only lags and does not otherwise affect its shard.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -14,16 +14,16 @@ use tokio::time::Instant;
 use super::edge::{actor, send};
 use super::harness::{DEADLINE, Harness, ONE, eventually, node};
 
-/// More frames than the ring of a shard holds.
+/// More frames than a shard's ring buffer holds.
 const SENDS: usize = 400;
 
-/// How a consumer misbehaves, as long as the test is on.
+/// The way in which a consumer misbehaves while the fault is enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    StandsStill,
+    Stalls,
     Panics,
     Fails,
-    /// It takes frames and never finishes one.
+    /// Accepts frames but never finishes one.
     NeverDone,
     IsSlow,
 }
@@ -32,7 +32,7 @@ struct Faulty {
     name: &'static str,
     fault: Fault,
     is_on: watch::Receiver<bool>,
-    /// The slots of the frames whose work is done.
+    /// The slots of the frames that have been processed.
     seen: Arc<Mutex<Vec<u64>>>,
     has_panicked: Arc<AtomicBool>,
 }
@@ -52,15 +52,15 @@ impl Consumer for Faulty {
         let mut on = self.is_on.clone();
         let (seen, slot) = (self.seen.clone(), frame.slot.0);
         match self.fault {
-            Fault::StandsStill => {
+            Fault::Stalls => {
                 let _ = on.wait_for(|on| !on).await;
             }
             Fault::Panics if is_on && slot > 3 => {
                 self.has_panicked.store(true, Ordering::Relaxed);
-                panic!("as the test wants it")
+                panic!("fault injected by the test")
             }
             Fault::Fails if is_on && slot > 3 => {
-                return Err(ConsumerError::Failed("as the test wants it".into()));
+                return Err(ConsumerError::Failed("fault injected by the test".into()));
             }
             Fault::NeverDone => {
                 return Ok(Done::When(Box::pin(async move {
@@ -78,10 +78,10 @@ impl Consumer for Faulty {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consumer_that_stands_still_panics_fails_or_is_slow_lags_and_touches_no_ack() {
+async fn a_stalled_panicking_failing_or_slow_consumer_lags_without_delaying_acks() {
     let (on_out, on) = watch::channel(true);
     let faults = [
-        ("still", Fault::StandsStill),
+        ("still", Fault::Stalls),
         ("panics", Fault::Panics),
         ("fails", Fault::Fails),
         ("open", Fault::NeverDone),
@@ -100,49 +100,51 @@ async fn a_consumer_that_stands_still_panics_fails_or_is_slow_lags_and_touches_n
             has_panicked: has_panicked.clone(),
         });
     }
-    let mut site = Harness::empty(ONE);
-    site.consumers = consumers;
+    let mut harness = Harness::empty(ONE);
+    harness.consumers = consumers;
     let owner = node("r1/core/1");
-    site.add(&owner);
-    let shard = site.shard(1, 0);
-    site.owner(&shard).await;
-    let edge = site.edge(&node("r1/edge/1"));
+    harness.add(&owner);
+    let shard = harness.shard(1, 0);
+    harness.owner(&shard).await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
     let id = edge.group_in(shard);
     edge.create(&ann, id, &[]).await;
 
-    // One message a frame, so that there are many frames.
+    // Send one message per frame, to produce many frames.
     let mut stream = edge.open(shard).await;
     let began = Instant::now();
     for n in 0..SENDS {
         let answer = stream.command(&ann, id, send(&format!("m-{n}"), "x")).await;
-        answer.expect("the stream lives").expect("acknowledged");
+        answer.expect("the stream is open").expect("acknowledged");
     }
     assert!(began.elapsed() < DEADLINE, "acks waited for a consumer");
-    let committed = site.status(&owner, &shard).committed;
+    let committed = harness.status(&owner, &shard).committed;
     assert!(committed > SENDS as u64);
 
-    let status = |site: &Harness, name: &str| -> Option<ConsumerStatus> {
-        let consumers = site.status(&owner, &shard).consumers;
+    let status = |harness: &Harness, name: &str| -> Option<ConsumerStatus> {
+        let consumers = harness.status(&owner, &shard).consumers;
         consumers.into_iter().find(|consumer| consumer.name == name)
     };
     for (name, _) in faults {
-        eventually("each consumer shows that it lags", || {
-            status(&site, name).filter(|status| status.lag_frames > 50)
+        eventually("each consumer to report its lag", || {
+            status(&harness, name).filter(|status| status.lag_frames > 50)
         })
         .await;
     }
     for name in ["panics", "fails"] {
-        eventually("a failure is shown", || status(&site, name).filter(|status| status.is_failing))
-            .await;
+        eventually("the failure to be reported", || {
+            status(&harness, name).filter(|status| status.is_failing)
+        })
+        .await;
     }
     assert!(has_panicked.load(Ordering::Relaxed));
-    assert_eq!(site.cores[&owner].core.status().panicked, [""; 0], "the core is healthy");
+    assert_eq!(harness.cores[&owner].core.status().panicked, [""; 0], "the core is healthy");
 
     on_out.send_replace(false);
     for ((name, _), seen) in faults.into_iter().zip(seen) {
-        eventually("each consumer catches up", || {
-            status(&site, name).filter(|status| status.lag_frames == 0 && !status.is_failing)
+        eventually("each consumer to catch up", || {
+            status(&harness, name).filter(|status| status.lag_frames == 0 && !status.is_failing)
         })
         .await;
         let mut slots = seen.lock().unwrap().clone();

@@ -1,5 +1,5 @@
-//! A test edge: finds the owner as a real one does, and sends what was not answered again,
-//! unchanged.
+//! A test edge. Like a real edge, it locates the owner and resends requests unchanged until they
+//! get a reply.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub(crate) struct Stream {
     sender: Sender,
     receiver: Receiver,
     rids: u64,
-    /// What was fed while answers were waited for.
+    /// Feed frames that arrived while waiting for replies.
     pub(crate) fed: VecDeque<FromOwner>,
     pub(crate) ended: Option<StreamEnd>,
 }
@@ -47,7 +47,7 @@ pub(crate) fn send(client_msg_id: &str, body: &str) -> UserCommand {
     UserCommand::Send(Draft::text(ClientMsgId::new(client_msg_id).unwrap(), body))
 }
 
-/// The newest page.
+/// Returns the query for the newest page of history.
 pub(crate) fn newest(limit: u16) -> Query {
     Query::History { before: None, after: None, limit, notes: true }
 }
@@ -57,24 +57,24 @@ impl Edge {
         Self { world, mesh }
     }
 
-    /// An id for a group in this shard.
+    /// Returns a new group ID in this shard.
     pub(crate) fn group_in(&self, shard: ShardId) -> ConversationId {
         ConversationId { kind: wire::ConversationKind::Group, shard, unique: rand_bytes() }
     }
 
-    /// A stream to whoever serves the shard, however long that takes.
+    /// Opens a stream to the current owner of the shard, retrying until the deadline.
     pub(crate) async fn open(&self, shard: ShardId) -> Stream {
         let began = Instant::now();
         let mut hint: Option<NodeId> = None;
         loop {
-            assert!(began.elapsed() < DEADLINE, "nobody serves {shard}");
+            assert!(began.elapsed() < DEADLINE, "no core serves {shard}");
             let owner = hint.take().or_else(|| {
                 let membership = self.mesh.membership();
                 let view = membership.borrow();
                 let live = LiveNodes::from_view(
                     view.nodes.iter().map(|(node, state)| (node, state.draining)),
                 );
-                placement::whom_to_ask(&self.world, &shard, &live)
+                placement::request_target(&self.world, &shard, &live)
             });
             if let Some(owner) = owner
                 && let Ok(stream) = Stream::open(&self.mesh, shard, &owner).await
@@ -89,7 +89,7 @@ impl Edge {
         }
     }
 
-    /// Asks until there is an answer, over as many streams as it takes.
+    /// Sends a command, reconnecting and resending until there is a reply.
     pub(crate) async fn ask(
         &self,
         actor: &Actor,
@@ -119,7 +119,7 @@ impl Edge {
         }
     }
 
-    /// A group with these members besides its creator.
+    /// Creates a group with these members in addition to its creator.
     pub(crate) async fn create(&self, actor: &Actor, id: ConversationId, members: &[&str]) -> View {
         let members = members.iter().map(|name| user(name)).collect();
         let command = UserCommand::CreateGroup { name: "g".into(), members };
@@ -139,7 +139,7 @@ impl Edge {
         ack(self.ask(actor, id, send(client_msg_id, body)).await)
     }
 
-    /// All messages of the newest page: seq, `client_msg_id`.
+    /// Returns the seq and `client_msg_id` of each message on the newest page.
     pub(crate) async fn history(&self, actor: &Actor, id: ConversationId) -> Vec<(u64, String)> {
         match self.query(actor, id, newest(200)).await.unwrap() {
             Answer::History { messages, .. } => {
@@ -165,7 +165,7 @@ pub(crate) fn ack(answer: Result<Answer, Refusal>) -> Ack {
 }
 
 impl Stream {
-    /// To this node; an error when it sends the stream away at once.
+    /// Opens a stream to this node. Returns an error if the node closes it immediately.
     pub(crate) async fn open(
         mesh: &Mesh,
         shard: ShardId,
@@ -177,7 +177,7 @@ impl Stream {
         let (sender, receiver) = channel.split();
         let (fed, ended) = (VecDeque::new(), None);
         let mut stream = Self { sender, receiver, rids: 0, fed, ended };
-        // Answered by whoever serves the shard, whatever the answer.
+        // Any reply to this query shows that the node serves the shard.
         let unique = [0; 16];
         let nobody = ConversationId { kind: wire::ConversationKind::Group, shard, unique };
         if stream.query(None, nobody, Query::View { members_after: None }).await.is_some() {
@@ -187,11 +187,11 @@ impl Stream {
     }
 
     pub(crate) async fn raw(&mut self, bytes: Bytes) {
-        // Broken: the next receive says so.
+        // If the stream is broken, the next receive reports it.
         let _ = self.sender.send(bytes).await;
     }
 
-    /// Sends without waiting for the answer.
+    /// Sends a command without waiting for the reply.
     pub(crate) async fn start(
         &mut self,
         actor: &Actor,
@@ -210,7 +210,7 @@ impl Stream {
         let _ = self.sender.flush().await;
     }
 
-    /// None when the stream ended without an answer.
+    /// Sends a command and waits for the reply. Returns `None` if the stream ends first.
     pub(crate) async fn command(
         &mut self,
         actor: &Actor,
@@ -259,7 +259,7 @@ impl Stream {
         self.answer(rid).await
     }
 
-    /// Watches after this change of this epoch.
+    /// Starts a watch after the change with this version and epoch.
     pub(crate) async fn watch_after(&mut self, conversation: ConversationId, ver: u64, epoch: u64) {
         self.rids += 1;
         let (rid, after_epoch) = (self.rids, Some(Epoch(epoch)));
@@ -275,7 +275,7 @@ impl Stream {
         self.answer(rid).await.unwrap().unwrap();
     }
 
-    /// Watches from there, without waiting for the answer.
+    /// Starts a watch after `after_ver`, without waiting for the reply.
     pub(crate) async fn watch_again(&mut self, conversation: ConversationId, after_ver: u64) {
         self.rids += 1;
         let frame = ToOwner::Watch {
@@ -293,19 +293,21 @@ impl Stream {
         loop {
             match self.next().await? {
                 FromOwner::Reply { rid: of, result } if of == rid => return Some(result),
-                FromOwner::Reply { rid: of, .. } => panic!("an answer to {of} instead of {rid}"),
+                FromOwner::Reply { rid: of, .. } => {
+                    panic!("received a reply to {of} instead of {rid}")
+                }
                 other => self.fed.push_back(other),
             }
         }
     }
 
-    /// The answers to these, in whatever order they come; fewer when the stream ends.
+    /// Collects `count` replies in any order, or fewer if the stream ends.
     pub(crate) async fn answers(&mut self, count: usize) -> BTreeMap<u64, Result<Answer, Refusal>> {
         let mut answers = BTreeMap::new();
         while answers.len() < count {
             match self.next().await {
                 Some(FromOwner::Reply { rid, result }) => {
-                    assert!(answers.insert(rid, result).is_none(), "answered twice: {rid}");
+                    assert!(answers.insert(rid, result).is_none(), "duplicate reply to {rid}");
                 }
                 Some(other) => self.fed.push_back(other),
                 None => break,
@@ -314,14 +316,14 @@ impl Stream {
         answers
     }
 
-    /// The next frame; none at the end.
+    /// Returns the next frame, or `None` at the end of the stream.
     pub(crate) async fn next(&mut self) -> Option<FromOwner> {
         if self.ended.is_some() {
             return None;
         }
         let received = tokio::time::timeout(DEADLINE, self.receiver.recv())
             .await
-            .expect("waited too long for a frame");
+            .expect("timed out waiting for a frame");
         let Ok(Some(bytes)) = received else { return None };
         match FromOwner::from_bytes(&bytes).unwrap() {
             FromOwner::End(end) => {
@@ -332,7 +334,7 @@ impl Stream {
         }
     }
 
-    /// Deliveries, at least this many, and what else was fed.
+    /// Collects at least `count` deliveries, including those that are already buffered.
     pub(crate) async fn deliveries(&mut self, count: usize) -> Vec<Delivery> {
         let mut deliveries = Vec::new();
         while deliveries.len() < count {
@@ -351,7 +353,7 @@ impl Stream {
     }
 }
 
-/// Vers of each conversation, in the order of delivery.
+/// Returns the versions of each conversation, in delivery order.
 pub(crate) fn vers(deliveries: &[Delivery]) -> HashMap<ConversationId, Vec<u64>> {
     let mut vers: HashMap<ConversationId, Vec<u64>> = HashMap::new();
     for delivery in deliveries {

@@ -1,4 +1,4 @@
-//! Many requests of one user beside a few of others, at the owner of their shard.
+//! Tests fairness at a shard's owner when one user sends many requests and others send few.
 
 use std::sync::Arc;
 
@@ -13,29 +13,30 @@ use super::store_shim::StoreShim;
 
 const FLOOD: usize = 500;
 
-/// A core that commits nothing until the gate opens; asked by two users.
+/// A core that commits nothing until the gate opens, with pending requests from two users.
 struct Jam {
-    _site: Harness,
+    _harness: Harness,
     edge: Edge,
     stream: Stream,
     gate: watch::Sender<bool>,
     conversation: ConversationId,
-    /// What the flood was answered to, and what the other user was.
+    /// The request IDs of the flood. `other` is the request ID of the other user.
     flood: Vec<u64>,
     other: u64,
 }
 
-/// One user sends far more than the owner takes in, then another one sends a message.
+/// One user sends far more than the owner can accept, and then another user sends one message.
 async fn jam(limits: Limits) -> Jam {
-    let mut site = Harness::empty(ONE);
+    let mut harness = Harness::empty(ONE);
     let (gate, open) = watch::channel(true);
     let core = node("r1/core/1");
-    let store = StoreShim::gated(site.store(core.region), open, Arc::default());
-    site.add_with(&core, store, Limits { frames_in_flight: 1, ..limits });
-    site.settled().await;
-    let edge = site.edge(&node("r1/edge/1"));
+    let store = StoreShim::gated(harness.store(core.region), open, Arc::default());
+    harness.add_with(&core, store, Limits { frames_in_flight: 1, ..limits });
+    harness.settled().await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let (mallory, ann) = (actor("demo", "mallory"), actor("demo", "ann"));
-    let (of_mallory, of_ann) = (edge.group_in(site.shard(1, 0)), edge.group_in(site.shard(1, 0)));
+    let (of_mallory, of_ann) =
+        (edge.group_in(harness.shard(1, 0)), edge.group_in(harness.shard(1, 0)));
     edge.create(&mallory, of_mallory, &[]).await;
     edge.create(&ann, of_ann, &[]).await;
     let mut stream = edge.open(of_ann.shard).await;
@@ -47,16 +48,16 @@ async fn jam(limits: Limits) -> Jam {
     }
     let other = stream.start(&ann, of_ann, send("a-1", "tea?")).await;
     stream.flush().await;
-    Jam { _site: site, edge, stream, gate, conversation: of_ann, flood, other }
+    Jam { _harness: harness, edge, stream, gate, conversation: of_ann, flood, other }
 }
 
-/// Touches "retry of a send across takeover" of DESIGN 3.1: requests are put in order before they
-/// get their numbers, those of one user as they came.
+/// See "retry of a send across takeover" in docs/internals/design-rules.md: requests are reordered before they
+/// are assigned a seq, and the requests of one user keep their order.
 #[tokio::test(start_paused = true)]
 async fn a_message_does_not_wait_for_the_flood_of_another_user() {
     let jam = jam(Limits::default()).await;
-    let Jam { _site, edge, mut stream, gate, conversation, flood, other } = jam;
-    // The intake refuses it, when it has passed on everything before it.
+    let Jam { _harness, edge, mut stream, gate, conversation, flood, other } = jam;
+    // The intake rejects this request only after it has forwarded all earlier ones.
     let refused = stream.command(&actor("nobody", "eve"), conversation, send("e-1", "me?")).await;
     refused.unwrap().unwrap_err();
     gate.send_replace(true);
@@ -68,16 +69,16 @@ async fn a_message_does_not_wait_for_the_flood_of_another_user() {
         }
     }
     let place = order.iter().position(|rid| *rid == other).unwrap();
-    assert!(place < FLOOD / 4, "answered after {place} messages of the flood");
+    assert!(place < FLOOD / 4, "the reply came after {place} messages of the flood");
     order.remove(place);
     assert_eq!(order, flood, "the flood keeps its own order");
     drop(edge);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_shard_refuses_the_one_who_floods_it_and_nobody_else() {
+async fn a_full_shard_rejects_only_the_user_who_floods_it() {
     let limits = Limits { backlog_per_shard: 100, ..Limits::default() };
-    let Jam { _site, edge, mut stream, gate, flood, other, .. } = jam(limits).await;
+    let Jam { _harness, edge, mut stream, gate, flood, other, .. } = jam(limits).await;
     let mut refused = 0;
     while refused < FLOOD / 2 {
         match stream.next().await {

@@ -1,4 +1,4 @@
-//! Watches: live, replayed, too slow.
+//! Tests for watches: live delivery, replay and slow readers.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use super::edge::{actor, send, vers};
 use super::harness::{Harness, ONE, node};
 
 #[tokio::test(start_paused = true)]
-async fn a_watch_from_the_past_goes_on_live_without_hole_or_double() {
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge(&node("r1/edge/1"));
+async fn a_replayed_watch_continues_live_without_gaps_or_duplicates() {
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &[]).await;
     let mut writer = edge.open(id.shard).await;
     let writing = tokio::spawn({
@@ -31,7 +31,7 @@ async fn a_watch_from_the_past_goes_on_live_without_hole_or_double() {
             writer.answers(600).await.len()
         }
     });
-    // Watches that start everywhere in the past while it grows.
+    // Start watches at different past versions while messages are being sent.
     let mut watches = Vec::new();
     for n in 0..12u64 {
         let mut stream = edge.open(id.shard).await;
@@ -48,27 +48,27 @@ async fn a_watch_from_the_past_goes_on_live_without_hole_or_double() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_reads_too_slowly_is_told_and_loses_nothing() {
-    let mut site = Harness::empty(ONE);
+async fn a_slow_reader_receives_lagged_and_loses_nothing() {
+    let mut harness = Harness::empty(ONE);
     let limits = Limits {
         feed_bytes_per_stream: 16 * 1024,
         deliveries_behind_replay: 8,
         ..Limits::default()
     };
     for core in ["r1/core/1", "r1/core/2"] {
-        let store = site.store(node(core).region);
-        site.add_with(&node(core), store, limits.clone());
+        let store = harness.store(node(core).region);
+        harness.add_with(&node(core), store, limits.clone());
     }
-    site.settled().await;
-    let edge = site.edge(&node("r1/edge/1"));
+    harness.settled().await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &[]).await;
     let mut slow = edge.open(id.shard).await;
     slow.watch(id, None, &[]).await.unwrap().unwrap();
     let mut writer = edge.open(id.shard).await;
     let body = "x".repeat(16_000);
-    // More than any window between the two can hold.
+    // More data than the buffers between the owner and the reader can hold.
     for n in 0..1_500 {
         writer.start(&ann, id, send(&format!("m-{n}"), &body)).await;
         if n % 50 == 49 {
@@ -79,7 +79,7 @@ async fn who_reads_too_slowly_is_told_and_loses_nothing() {
     let mut seen = 1;
     let mut lagged = 0;
     while seen < 1_501 {
-        match slow.next().await.expect("the stream lives") {
+        match slow.next().await.expect("the stream is open") {
             FromOwner::Feed { deliveries } => {
                 for delivery in deliveries {
                     assert_eq!(delivery.change.ver, seen + 1);

@@ -14,7 +14,7 @@ use mesh::{Mesh, MeshCa, MeshOptions};
 use net::{Conditions, MemoryNet, Net, OsNet};
 use store::Store;
 use store::embedded::{Embedded, EmbeddedOptions};
-use store::simulated::{Simulated, SimulatedOptions, Weather};
+use store::simulated::{FaultProfile, Simulated, SimulatedOptions};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 use topology::World;
@@ -23,10 +23,10 @@ use wire::{NodeId, RegionId, ShardId};
 
 use super::edge::Edge;
 
-/// Longest that anything may take in a test.
+/// The timeout for any wait in a test.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
-/// What every core runs, if a test says nothing else.
+/// Returns the consumers that every core runs by default.
 pub(crate) fn consumers() -> Consumers {
     Consumers::new().with(InboxNotifier::of_core())
 }
@@ -56,7 +56,7 @@ zone = "all"
 durability = "region"
 "#;
 
-/// Three regions with a core each, the class given by the tenants.
+/// Three regions with one core each. The tenant determines the durability.
 pub(crate) const THREE: &str = r#"
 name = "three"
 [[region]]
@@ -93,7 +93,8 @@ zone = "all"
 durability = "region"
 "#;
 
-/// As [`THREE`], with a second core at home, so that both kinds of takeover happen.
+/// Like [`THREE`], with a second core in the home region, so that takeovers happen both within and
+/// across regions.
 pub(crate) const TWO_AT_HOME: &str = r#"
 name = "chaos"
 [[region]]
@@ -125,20 +126,20 @@ name = "demo"
 zone = "all"
 durability = "multi-region"
 "#;
-/// Cores, and what they run on.
+/// The cores of a test, with their store and mesh.
 pub(crate) struct Harness {
     pub(crate) world: Arc<World>,
     ca: MeshCa,
     stores: Stores,
     pub(crate) cores: BTreeMap<NodeId, Running>,
     peers: Vec<(NodeId, SocketAddr)>,
-    /// What cores run that start from now on.
+    /// The consumers for cores that are started from now on.
     pub(crate) consumers: Consumers,
-    /// What mesh nodes can do that start from now on.
+    /// The features of mesh nodes that are started from now on.
     features: Features,
 }
 
-/// What the regions keep their data in.
+/// The store backend of all regions.
 enum Stores {
     Simulated(Arc<Simulated>),
     Embedded(Arc<Embedded>),
@@ -150,13 +151,12 @@ pub(crate) struct Running {
     pub(crate) mesh: Mesh,
 }
 
-/// Parses a node id.
 pub(crate) fn node(text: &str) -> NodeId {
     text.parse().unwrap()
 }
 
 impl Harness {
-    /// With no core yet.
+    /// Creates a harness on the simulated store, without any core.
     pub(crate) fn empty(world: &str) -> Self {
         init_log();
         let world = Arc::new(World::parse(world).unwrap());
@@ -165,16 +165,16 @@ impl Harness {
             sync_all: false,
             regions: world.regions.iter().map(|region| region.id).collect(),
             zones: world.zones.iter().map(|zone| (zone.id, zone.regions.clone())).collect(),
-            weather: Weather {
+            fault_profile: FaultProfile {
                 delay: Duration::ZERO..Duration::from_millis(1),
                 sync: Duration::from_micros(50)..Duration::from_micros(500),
-                ..Weather::calm()
+                ..FaultProfile::calm()
             },
         });
         Self::over(world, Stores::Simulated(Arc::new(simulated)))
     }
 
-    /// With no core yet, over the embedded store in this directory.
+    /// Creates a harness on the embedded store in `dir`, without any core.
     pub(crate) fn on_disk(world: &str, dir: &Path) -> Self {
         init_log();
         let world = Arc::new(World::parse(world).unwrap());
@@ -197,15 +197,15 @@ impl Harness {
         }
     }
 
-    /// The sky over a simulated store.
+    /// Returns the simulated store, for fault injection.
     pub(crate) fn simulated(&self) -> &Simulated {
         match &self.stores {
             Stores::Simulated(simulated) => simulated,
-            Stores::Embedded(_) => panic!("there is no sky over the embedded store"),
+            Stores::Embedded(_) => panic!("the embedded store does not support fault injection"),
         }
     }
 
-    /// A region's handle.
+    /// Returns the store handle of a region.
     pub(crate) fn store(&self, region: RegionId) -> Arc<dyn Store> {
         match &self.stores {
             Stores::Simulated(simulated) => simulated.store(region),
@@ -213,7 +213,7 @@ impl Harness {
         }
     }
 
-    /// Starts all cores of the world.
+    /// Starts all cores of the topology.
     pub(crate) fn add_all(&mut self) {
         for node in self.world.nodes() {
             if node.role == wire::NodeRole::Core {
@@ -222,12 +222,12 @@ impl Harness {
         }
     }
 
-    /// With all cores of the world, as soon as every shard has an owner.
+    /// Starts all cores of the topology and waits until every shard has an owner.
     pub(crate) async fn start(world: &str) -> Self {
-        let mut site = Self::empty(world);
-        site.add_all();
-        site.settled().await;
-        site
+        let mut harness = Self::empty(world);
+        harness.add_all();
+        harness.settled().await;
+        harness
     }
 
     /// Starts a core.
@@ -236,7 +236,7 @@ impl Harness {
         self.add_with(node, store, Limits::default())
     }
 
-    /// Starts a core with a store and bounds of its own.
+    /// Starts a core with a custom store and custom limits.
     pub(crate) fn add_with(
         &mut self,
         node: &NodeId,
@@ -259,12 +259,12 @@ impl Harness {
         core
     }
 
-    /// An edge of a program that knows no moves.
+    /// Starts an edge that does not support moves, like an older version.
     pub(crate) fn older_edge(&mut self, node: &NodeId) -> Edge {
         self.edge_with(node, Features::all_except(&[Feature::Moves]))
     }
 
-    /// An edge that can do this.
+    /// Starts an edge with these features.
     pub(crate) fn edge_with(&mut self, node: &NodeId, features: Features) -> Edge {
         let own = std::mem::replace(&mut self.features, features);
         let edge = self.edge(node);
@@ -272,7 +272,7 @@ impl Harness {
         edge
     }
 
-    /// Starts a core that knows no other.
+    /// Starts a core that has no peers.
     pub(crate) fn add_alone(&mut self, node: &NodeId) -> Core {
         let mesh = self.join(node, false);
         let store = self.store(node.region);
@@ -309,7 +309,7 @@ impl Harness {
         mesh
     }
 
-    /// An edge that knows these cores only.
+    /// Starts an edge whose only peers are these cores.
     pub(crate) fn edge_to(&mut self, node: &NodeId, cores: &[&NodeId]) -> Edge {
         let mesh = self.join(node, false);
         for core in cores {
@@ -318,13 +318,13 @@ impl Harness {
         Edge::new(self.world.clone(), mesh)
     }
 
-    /// An edge.
+    /// Starts an edge.
     pub(crate) fn edge(&mut self, node: &NodeId) -> Edge {
         let mesh = self.join(node, true);
         Edge::new(self.world.clone(), mesh)
     }
 
-    /// Kills a core and its mesh node where they stand.
+    /// Kills a core and its mesh node without a graceful shutdown.
     pub(crate) fn kill(&mut self, node: &NodeId) {
         if let Some(running) = self.cores.remove(node) {
             running.mesh.crash();
@@ -332,7 +332,7 @@ impl Harness {
         self.peers.retain(|(known, _)| known != node);
     }
 
-    /// Who serves the shard.
+    /// Returns the cores that serve the shard.
     pub(crate) fn owners(&self, shard: &ShardId) -> Vec<NodeId> {
         let serves = |running: &Running| {
             running.core.status().serving().any(|serving| serving.shard == *shard)
@@ -353,7 +353,7 @@ impl Harness {
         .await
     }
 
-    /// Waits until every shard that somebody alive may serve has one owner.
+    /// Waits until every shard that a live core may serve has exactly one owner.
     pub(crate) async fn settled(&self) {
         eventually("an owner of every shard", || {
             let served = self.world.all_shards().iter().all(|shard| {
@@ -366,20 +366,21 @@ impl Harness {
         .await;
     }
 
-    /// How the shard stands on a core.
+    /// Returns the status of a shard on a core.
     pub(crate) fn status(&self, node: &NodeId, shard: &ShardId) -> ShardStatus {
         let status = self.cores[node].core.status();
         status.shards.into_iter().find(|status| status.shard == *shard).unwrap()
     }
 
-    /// The shard of the home region's class that the world offers, with this number.
+    /// Returns the shard with number `n` that is homed in region `home`. If there is one per
+    /// durability, returns the last.
     pub(crate) fn shard(&self, home: u16, n: u16) -> ShardId {
         let shards = self.world.shards_homed_in(RegionId(home));
         *shards.iter().rfind(|shard| shard.n == n).unwrap()
     }
 }
 
-/// Polls until there is something, within the deadline.
+/// Polls `look` until it returns a value. Panics at the deadline.
 pub(crate) async fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
@@ -393,6 +394,6 @@ pub(crate) async fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T
 
 fn init_log() {
     let filter = tracing_subscriber::EnvFilter::from_default_env();
-    // The first test of the process sets it.
+    // Only the first test in the process installs the subscriber.
     let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
 }

@@ -1,5 +1,5 @@
-//! An inbox is in the order of activity, though messages are not written to the streams of all
-//! members.
+//! Tests that an inbox is sorted by activity, even though not every message is written to the
+//! members' user streams.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -33,7 +33,8 @@ fn ids(lines: &[InboxItem]) -> Vec<ConversationId> {
     lines.iter().map(|line| line.conversation).collect()
 }
 
-/// Waits until the inbox begins with these. Notes and heads come a moment after the ack.
+/// Waits until the inbox starts with these conversations. Notes and heads are written shortly after
+/// the ack.
 async fn until_first(edge: &Edge, who: &Actor, limit: u16, first: &[ConversationId]) -> Page {
     let began = Instant::now();
     loop {
@@ -48,17 +49,18 @@ async fn until_first(edge: &Edge, who: &Actor, limit: u16, first: &[Conversation
 
 #[tokio::test(start_paused = true)]
 async fn an_inbox_is_newest_first_and_no_page_changes_while_messages_arrive() {
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge(&node("r1/edge/1"));
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let (ann, bob) = (actor("demo", "ann"), actor("demo", "bob"));
     let mut groups = Vec::new();
     for n in 0..9 {
-        let id = edge.group_in(site.shard(1, n % 2));
+        let id = edge.group_in(harness.shard(1, n % 2));
         edge.create(&ann, id, &["bob"]).await;
         until_in(&edge, "demo", "bob", id, true).await;
         groups.push(id);
     }
-    // More than are told one by one, so that the last ones are found by their heads alone.
+    // Send more messages than are individually notified, so that the last ones are found only
+    // through the heads.
     for n in 0..7 {
         edge.send(&ann, groups[2], &format!("m-{n}"), "hello").await;
         edge.send(&ann, groups[5], &format!("m-{n}"), "hello").await;
@@ -67,10 +69,10 @@ async fn an_inbox_is_newest_first_and_no_page_changes_while_messages_arrive() {
     let (first, next) = until_first(&edge, &bob, 3, &order[..3]).await;
     assert_eq!((first[0].head_seq, first[0].read_seq), (7, 0));
 
-    // One that was shown, one that was not, and a new one.
+    // Activate a conversation from the first page, one from a later page, and a new one.
     edge.send(&ann, groups[2], "late", "hello").await;
     edge.send(&ann, groups[1], "late", "hello").await;
-    let new = edge.group_in(site.shard(1, 0));
+    let new = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, new, &["bob"]).await;
     until_first(&edge, &bob, 3, &[new, groups[1], groups[2]]).await;
     let (mut seen, mut after) = (ids(&first), next);
@@ -84,15 +86,15 @@ async fn an_inbox_is_newest_first_and_no_page_changes_while_messages_arrive() {
 
 #[tokio::test(start_paused = true)]
 async fn a_message_is_not_written_to_the_streams_of_all_members() {
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge(&node("r1/edge/1"));
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let (ann, bob) = (actor("demo", "ann"), actor("demo", "bob"));
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &["bob"]).await;
     for n in 0..40 {
         edge.send(&ann, id, &format!("m-{n}"), "hello").await;
     }
-    let other = edge.group_in(site.shard(1, 0));
+    let other = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, other, &["bob"]).await;
     until_in(&edge, "demo", "bob", other, true).await;
     let stream = edge.world.user_stream_id(&bob.tenant, &bob.user).unwrap();
@@ -102,18 +104,18 @@ async fn a_message_is_not_written_to_the_streams_of_all_members() {
     };
     let is_note = |event: &Event| matches!(event, Event::Active(_));
     let notes = changes.iter().filter(|delivery| is_note(&delivery.change.event)).count();
-    // The clock may pass into the next day of the conversation.
+    // Allow one more, because the conversation's daily note may fall due during the test.
     assert!(notes <= activity::FIRST_MESSAGES as usize + 1, "{notes} notes about 40 messages");
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_member_of_a_large_new_group_is_told_of_its_first_messages() {
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge(&node("r1/edge/1"));
+async fn the_last_member_of_a_large_new_group_is_notified_of_its_first_messages() {
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let (ann, zoe) = (actor("demo", "ann"), actor("demo", "zoe"));
     let others: Vec<String> = (0..900).map(|n| format!("member-{n}")).collect();
     let members: Vec<&str> = others.iter().map(String::as_str).chain(["zoe"]).collect();
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &members).await;
     edge.send(&ann, id, "first", "hello").await;
     let (stream, began) =
@@ -125,13 +127,13 @@ async fn the_last_member_of_a_large_new_group_is_told_of_its_first_messages() {
         {
             return;
         }
-        assert!(began.elapsed() < DEADLINE, "the note of the message has passed that of the join");
+        assert!(began.elapsed() < DEADLINE, "the activity note overtook the join note");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
 }
 
-/// The rows of a user who is in many conversations, each with a message, as their owners have
-/// written them.
+/// Writes the rows that the owners would have written for a user in many conversations, each with
+/// one message.
 async fn populate(store: &Arc<dyn Store>, edge: &Edge, who: &Actor, groups: &[ConversationId]) {
     let stream = edge.world.user_stream_id(&who.tenant, &who.user).unwrap();
     let created = |name: Option<&str>| {
@@ -164,7 +166,7 @@ async fn populate(store: &Arc<dyn Store>, edge: &Edge, who: &Actor, groups: &[Co
         changes.extend([change(1, created(Some("g"))), change(2, Event::Message(message))]);
         let joined = Joined { conversation, name: None, joined_seq: 1, at_ver: 1 };
         changes.push(own(ts_ms, Event::Joined(joined)));
-        let told = Active { conversations: vec![activity::told(conversation, 1, ts_ms)] };
+        let told = Active { conversations: vec![activity::note_for(conversation, 1, ts_ms)] };
         changes.push(own(ts_ms, Event::Active(told)));
     }
     let changes = changes.into_iter().map(Recorded::from).collect();
@@ -173,16 +175,16 @@ async fn populate(store: &Arc<dyn Store>, edge: &Edge, who: &Actor, groups: &[Co
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_page_of_ten_thousand_conversations_reads_the_heads_of_its_lines_only() {
-    let mut site = Harness::empty(ONE);
+async fn a_page_of_a_large_inbox_reads_only_the_heads_of_its_lines() {
+    let mut harness = Harness::empty(ONE);
     let heads = Arc::new(AtomicUsize::new(0));
     let (core, ann) = (node("r1/core/1"), actor("demo", "ann"));
-    let store = site.store(core.region);
-    site.add_with(&core, StoreShim::counting(store.clone(), heads.clone()), Limits::default());
-    let edge = site.edge(&node("r1/edge/1"));
+    let store = harness.store(core.region);
+    harness.add_with(&core, StoreShim::counting(store.clone(), heads.clone()), Limits::default());
+    let edge = harness.edge(&node("r1/edge/1"));
     let group = |n: u16| ConversationId {
         kind: ConversationKind::Group,
-        shard: site.shard(1, n % 2),
+        shard: harness.shard(1, n % 2),
         unique: std::array::from_fn(|at| n.wrapping_mul(40_503).to_be_bytes()[at % 2]),
     };
     let mut groups: Vec<_> = (0..10_000).map(group).collect();

@@ -1,4 +1,4 @@
-//! A message's life at its owner, and what may not be asked.
+//! Tests the life cycle of a message at its owner, and the rejection of invalid requests.
 
 use bytes::Bytes;
 use wire::change::{Event, Role};
@@ -11,11 +11,11 @@ use super::edge::{Stream, ack, actor, newest, send, seq_and_id, user};
 use super::harness::{Harness, ONE, node};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_is_committed_then_acknowledged_then_fed_and_can_be_read() {
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge(&node("r1/edge/1"));
+async fn a_message_is_committed_acknowledged_delivered_and_readable() {
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     let view = edge.create(&ann, id, &["bob"]).await;
     assert_eq!((view.head_seq, view.head_ver, view.members.len()), (0, 1, 2));
 
@@ -45,8 +45,12 @@ async fn a_message_is_committed_then_acknowledged_then_fed_and_can_be_read() {
         UserCommand::ChangeMembers { add: vec![user("cem")], remove: vec![], roles: vec![] };
     let answer = stream.command(&ann, id, command).await.unwrap().unwrap();
     let fed = stream.deliveries(1).await;
-    let outline = fed[0].view.clone().expect("a change of members comes with the view");
-    assert_eq!((outline.members.len(), outline.member_count), (0, 3), "and without its members");
+    let outline = fed[0].view.clone().expect("a membership change includes the view");
+    assert_eq!(
+        (outline.members.len(), outline.member_count),
+        (0, 3),
+        "the view omits the member list"
+    );
     let Answer::View { view, created: false } = answer else { panic!("{answer:?}") };
     assert_eq!(
         view.members.iter().map(|m| (m.user_id.clone(), m.role, m.joined_seq)).collect::<Vec<_>>(),
@@ -63,14 +67,14 @@ async fn a_message_is_committed_then_acknowledged_then_fed_and_can_be_read() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_same_send_again_is_the_same_message_and_another_body_is_refused() {
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge(&node("r1/edge/1"));
+async fn a_retried_send_is_deduplicated_and_a_different_body_is_rejected() {
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
-    let id = edge.group_in(site.shard(1, 1));
+    let id = edge.group_in(harness.shard(1, 1));
     edge.create(&ann, id, &[]).await;
     let mut stream = edge.open(id.shard).await;
-    // All in flight at once: the copies are decided on top of what is not committed yet.
+    // Pipeline the sends, so that the duplicates are decided before the original is committed.
     for _ in 0..5 {
         stream.start(&ann, id, send("m-1", "hello")).await;
     }
@@ -85,13 +89,13 @@ async fn the_same_send_again_is_the_same_message_and_another_body_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_burst_in_many_conversations_is_dense_in_each() {
+async fn a_burst_across_conversations_gets_consecutive_seqs_in_each() {
     const CONVERSATIONS: usize = 8;
     const SENDS: usize = 250;
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge(&node("r1/edge/1"));
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
-    let shard = site.shard(1, 0);
+    let shard = harness.shard(1, 0);
     let mut ids = Vec::new();
     for _ in 0..CONVERSATIONS {
         let id = edge.group_in(shard);
@@ -118,11 +122,11 @@ async fn a_burst_in_many_conversations_is_dense_in_each() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_may_not_ask_is_refused_and_garbage_closes_the_stream() {
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge(&node("r1/edge/1"));
+async fn unauthorized_requests_are_rejected_and_garbage_closes_the_stream() {
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let (ann, eve) = (actor("demo", "ann"), actor("demo", "eve"));
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &["bob"]).await;
     let mut stream = edge.open(id.shard).await;
     let mut code = async |who: &str, tenant: &str, query| {
@@ -138,7 +142,7 @@ async fn who_may_not_ask_is_refused_and_garbage_closes_the_stream() {
     assert_eq!(
         code("ann", "other", view()).await,
         Err(ErrorCode::NotFound),
-        "not even that it is there"
+        "the conversation's existence is not revealed"
     );
     assert_eq!(code("ann", "nobody", view()).await, Err(ErrorCode::NotFound));
     assert!(matches!(
@@ -148,21 +152,21 @@ async fn who_may_not_ask_is_refused_and_garbage_closes_the_stream() {
     let refused = stream.command(&eve, id, send("m", "let me in")).await.unwrap().unwrap_err();
     assert_eq!(refused.code, ErrorCode::NotAMember);
 
-    // Only a core may say who joined.
-    let stream_of_ann = site.world.user_stream_id(&ann.tenant, &ann.user).unwrap();
+    // An edge may not send membership notes.
+    let stream_of_ann = harness.world.user_stream_id(&ann.tenant, &ann.user).unwrap();
     let note = MeshCommand::NoteLeft { conversation: id, at_ver: 9 };
     let mut own = edge.open(stream_of_ann.shard).await;
     assert_eq!(
         own.command(&ann, stream_of_ann, note).await.unwrap().unwrap_err().code,
         ErrorCode::Forbidden
     );
-    // Nobody reads another's own stream.
+    // A user cannot read another user's stream.
     let inbox = Query::Inbox { after: None, limit: 0 };
     assert_eq!(
         own.query(Some(&eve), stream_of_ann, inbox).await.unwrap().unwrap_err().code,
         ErrorCode::NotFound
     );
-    // Derived ids are what they say they are.
+    // Derived IDs are verified.
     let forged = wire::ConversationId { kind: ConversationKind::Direct, ..id };
     let direct = UserCommand::OpenDirect { with: user("bob") };
     assert_eq!(
@@ -170,29 +174,29 @@ async fn who_may_not_ask_is_refused_and_garbage_closes_the_stream() {
         ErrorCode::BadRequest
     );
 
-    // What only a newer node knows is refused, and the stream lives on for everybody else.
+    // Commands and queries of a newer version are rejected, and the stream stays open.
     let unknown = || Unknown::new(4711, Bytes::from_static(b"of a newer node"));
     let refused = stream.command(&ann, id, Command::Unknown(unknown())).await.unwrap();
     assert_eq!(refused.unwrap_err().code, ErrorCode::UnknownType);
     let refused = stream.query(Some(&ann), id, Query::Unknown(unknown())).await.unwrap();
     assert_eq!(refused.unwrap_err().code, ErrorCode::UnknownType);
 
-    // What a newer node may ask is answered, what no node asks closes the stream, and the next one
-    // is served.
+    // An unknown frame gets `Unsupported`. A malformed frame closes the stream, and a new stream is
+    // served.
     stream.raw(ToOwner::Unknown(Unknown::new(4711, Bytes::new())).to_bytes()).await;
     assert_eq!(stream.next().await, Some(FromOwner::Unsupported { kind: 4711 }));
     stream.raw(Bytes::from_static(&[0, 1, 0, 255, 255])).await;
     assert_eq!(stream.next().await, None);
     assert_eq!(edge.send(&ann, id, "m-1", "still here").await.seq, 1);
-    assert!(site.cores.values().all(|running| running.core.status().panicked.is_empty()));
+    assert!(harness.cores.values().all(|running| running.core.status().panicked.is_empty()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_page_never_outgrows_a_frame() {
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge(&node("r1/edge/1"));
+async fn a_page_never_exceeds_the_frame_size() {
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &[]).await;
     let mut stream = edge.open(id.shard).await;
     let body = "x".repeat(wire::limits::BODY_BYTES);

@@ -1,5 +1,6 @@
-//! A node of the next minor version beside a core of this one: over the mesh, and over one log. The
-//! newer node's bytes come from an encoder of the test, which appends fields and kinds.
+//! Tests compatibility between a core of this version and a node of the next minor version, over
+//! the mesh and on a shared log. The test encodes the newer node's data itself, with additional
+//! fields and kinds.
 
 use std::sync::Arc;
 
@@ -19,10 +20,10 @@ use wire::{ConversationId, Epoch, ErrorCode, Position, RegionId, ShardId, Slot};
 use super::edge::{ack, actor, send, user, vers};
 use super::harness::{Harness, ONE, THREE, eventually, node};
 
-/// A kind of everything that only the next version knows.
+/// A kind number that only the next version knows.
 const NEW_KIND: u16 = 900;
 
-/// What the next version writes behind the fields of this one.
+/// Appends the fields that the next version writes after those of this version.
 fn later(out: &mut Vec<u8>) {
     codec::write(&("a field of the next version", 42u64), out);
 }
@@ -44,15 +45,15 @@ fn newer_features() -> Features {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_newer_edge_is_answered_what_is_known_and_told_what_is_not() {
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge_with(&node("r1/edge/1"), newer_features());
+async fn a_newer_edge_is_served_and_its_unknown_requests_are_rejected() {
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge_with(&node("r1/edge/1"), newer_features());
     let ann = actor("demo", "ann");
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &[]).await;
     let mut stream = edge.open(id.shard).await;
-    let core = site.owner(&id.shard).await;
-    let links = site.cores[&core].mesh.links();
+    let core = harness.owner(&id.shard).await;
+    let links = harness.cores[&core].mesh.links();
     let told = links.iter().find(|link| link.peer == *edge.mesh.node()).unwrap();
     assert_eq!(told.features, Some(newer_features()), "features of a newer node are kept");
 
@@ -66,7 +67,8 @@ async fn a_newer_edge_is_answered_what_is_known_and_told_what_is_not() {
     stream.raw(ToOwner::Unknown(unknown()).to_bytes()).await;
     assert_eq!(stream.next().await, Some(FromOwner::Unsupported { kind: NEW_KIND }));
 
-    // A purpose of the next version: that channel is refused, the link and its streams live on.
+    // A channel with a purpose from the next version is rejected, but the link and its other
+    // streams stay open.
     let unknown_purpose = Purpose::Unknown(unknown());
     let mut channel = edge.mesh.open(&core, unknown_purpose).await.unwrap();
     let why = channel.recv().await.unwrap_err().to_string();
@@ -79,12 +81,12 @@ async fn a_newer_edge_is_answered_what_is_known_and_told_what_is_not() {
         command: send("m-1", "x").into(),
     };
     stream.raw(with_later(&frame.to_bytes())).await;
-    assert_eq!(ack(stream.answer(77).await.unwrap()).seq, 1, "more fields are skipped");
+    assert_eq!(ack(stream.answer(77).await.unwrap()).seq, 1, "additional fields are skipped");
     assert_eq!(ack(stream.command(&ann, id, send("m-2", "x")).await.unwrap()).seq, 2);
 }
 
-/// The store under a core of the next version: what it appends has more fields, and a change of
-/// members is an event that this version does not know.
+/// A store layer that simulates a core of the next version. Appended frames have additional fields,
+/// and membership changes become an event that this version does not know.
 struct NewerLog(Arc<dyn Store>);
 
 #[async_trait]
@@ -98,7 +100,7 @@ impl Layer for NewerLog {
     }
 
     async fn append(&self, shard: ShardId, at: Position, frame: Bytes) -> Result<(), StoreError> {
-        // Written again, as by a takeover: the same bytes always stand at the same place.
+        // A takeover rewrites rows, and a position must always hold the same bytes.
         let there = self.0.read_log(shard, at.slot, 10).await?;
         let frame = match there.into_iter().find(|row| row.at == at) {
             Some(row) => row.frame,
@@ -120,7 +122,7 @@ fn newer_change(change: &Change) -> Vec<u8> {
     let mut fields = Vec::new();
     let mut head = change.event.pack(&mut fields);
     match change.event {
-        // It has been this core's before.
+        // This core has already converted the event in an earlier term.
         Event::Unknown(_) => {}
         Event::MembersChanged(_) => {
             head.kind = NEW_KIND;
@@ -152,7 +154,8 @@ fn newer_change(change: &Change) -> Vec<u8> {
     record
 }
 
-/// Reads a frame as the next version does: every change and every event has its later fields.
+/// Decodes a frame as the next version would, and checks that every change and event has its
+/// additional fields. Returns the number of changes.
 fn changes_with_later_fields(frame: &[u8]) -> usize {
     type Record = (ConversationId, u64, Epoch, u64, (u16, u8, Vec<u8>));
     let mut reader = Reader::new(&frame[1..]);
@@ -171,39 +174,39 @@ fn changes_with_later_fields(frame: &[u8]) -> usize {
     changes.len()
 }
 
-async fn log(site: &Harness, shard: ShardId) -> Vec<(Position, Bytes)> {
-    let rows = site.store(RegionId(2)).read_log(shard, Slot(0), 1_000).await.unwrap();
+async fn log(harness: &Harness, shard: ShardId) -> Vec<(Position, Bytes)> {
+    let rows = harness.store(RegionId(2)).read_log(shard, Slot(0), 1_000).await.unwrap();
     rows.into_iter().map(|row| (row.at, row.frame)).collect()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_of_a_newer_core_is_taken_over_served_and_given_back() {
-    let mut site = Harness::empty(THREE);
+async fn the_log_of_a_newer_core_is_taken_over_served_and_handed_back() {
+    let mut harness = Harness::empty(THREE);
     let newer = node("r1/core/1");
-    let add_newer = |site: &mut Harness| {
-        let store: Arc<dyn Store> = Arc::new(Layered(NewerLog(site.store(RegionId(1)))));
-        site.add_with(&newer, store, Limits::default());
+    let add_newer = |harness: &mut Harness| {
+        let store: Arc<dyn Store> = Arc::new(Layered(NewerLog(harness.store(RegionId(1)))));
+        harness.add_with(&newer, store, Limits::default());
     };
-    add_newer(&mut site);
-    site.add(&node("r2/core/1"));
-    site.add(&node("r3/core/1"));
-    site.settled().await;
-    let edge = site.edge(&node("r1/edge/1"));
+    add_newer(&mut harness);
+    harness.add(&node("r2/core/1"));
+    harness.add(&node("r3/core/1"));
+    harness.settled().await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &["bob"]).await;
-    assert_eq!(site.owner(&id.shard).await, newer);
+    assert_eq!(harness.owner(&id.shard).await, newer);
     edge.send(&ann, id, "m-1", "x").await;
     let roles = vec![(user("bob"), Role::Admin)];
     let promoted = UserCommand::ChangeMembers { add: vec![], remove: vec![], roles };
     edge.ask(&ann, id, promoted).await.unwrap();
     edge.send(&ann, id, "m-2", "x").await;
-    site.kill(&newer);
+    harness.kill(&newer);
 
-    // A core of this version takes it over.
+    // A core of this version takes over the shard.
     let mut stream = edge.open(id.shard).await;
-    let mut written = log(&site, id.shard).await;
-    // It may have written something of its own already.
+    let mut written = log(&harness, id.shard).await;
+    // The new owner may already have appended frames of its own.
     let of_newer = written[0].0.epoch;
     written.retain(|(at, _)| at.epoch == of_newer);
     let newer_changes: usize =
@@ -220,20 +223,20 @@ async fn a_log_of_a_newer_core_is_taken_over_served_and_given_back() {
     let history = [(1, "m-1".to_owned()), (2, "m-2".to_owned()), (3, "m-3".to_owned())];
     assert_eq!(edge.history(&ann, id).await, history);
 
-    // What stood there was written again at the takeover, byte for byte.
-    let now = log(&site, id.shard).await;
+    // The takeover rewrote the existing rows byte for byte.
+    let now = log(&harness, id.shard).await;
     assert_eq!(now[..written.len()], written, "the log as the newer core wrote it");
 
-    // The newer one takes it back, and finds what it had written.
-    add_newer(&mut site);
+    // The newer core takes the shard back and finds its frames unchanged.
+    add_newer(&mut harness);
     eventually("the newer core to serve", || {
-        (site.owners(&id.shard) == [newer.clone()]).then_some(())
+        (harness.owners(&id.shard) == [newer.clone()]).then_some(())
     })
     .await;
     let mut stream = edge.open(id.shard).await;
     assert_eq!(ack(stream.command(&ann, id, send("m-4", "x")).await.unwrap()).seq, 4);
     stream.watch(id, Some(0), &[]).await.unwrap().unwrap();
     assert_eq!(vers(&stream.deliveries(6).await)[&id], [1, 2, 3, 4, 5, 6]);
-    let given_back = log(&site, id.shard).await;
+    let given_back = log(&harness, id.shard).await;
     assert_eq!(given_back[..written.len()], written);
 }

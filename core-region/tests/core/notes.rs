@@ -1,4 +1,4 @@
-//! The durable consumer that tells users' own streams where they are members.
+//! Tests for the consumer that notifies user streams of membership changes.
 
 use wire::command::{Answer, InboxItem, Query, UserCommand};
 use wire::{ConversationId, Durability};
@@ -24,23 +24,23 @@ pub(crate) async fn until_in(
 ) {
     let began = tokio::time::Instant::now();
     while inbox(edge, tenant, name, 0).await.iter().any(|line| line.conversation == id) != is_in {
-        assert!(began.elapsed() < super::harness::DEADLINE, "{name} was not told");
+        assert!(began.elapsed() < super::harness::DEADLINE, "{name} was not notified");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn members_find_their_conversations_in_their_inbox() {
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge(&node("r1/edge/1"));
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &["bob", "cem"]).await;
     edge.send(&ann, id, "m-1", "hello").await;
     for name in ["ann", "bob", "cem"] {
         until_in(&edge, "demo", name, id, true).await;
     }
-    // The head of another shard's conversation shows in an inbox a moment after the ack.
+    // The head of a conversation in another shard appears in an inbox shortly after the ack.
     let began = tokio::time::Instant::now();
     let mut lines = inbox(&edge, "demo", "bob", 50).await;
     while lines[0].head_seq < 1 && began.elapsed() < super::harness::DEADLINE {
@@ -53,7 +53,7 @@ async fn members_find_their_conversations_in_their_inbox() {
         (1, 1, 1, Some("g"))
     );
     let read = inbox(&edge, "demo", "ann", 50).await[0].read_seq;
-    assert_eq!((read, line.read_seq), (1, 0), "own sends are read");
+    assert_eq!((read, line.read_seq), (1, 0), "a user's own messages count as read");
 
     let command = UserCommand::ChangeMembers {
         add: vec![user("dan")],
@@ -64,9 +64,9 @@ async fn members_find_their_conversations_in_their_inbox() {
     until_in(&edge, "demo", "bob", id, false).await;
     until_in(&edge, "demo", "dan", id, true).await;
 
-    // Both open the same direct conversation at the same moment.
+    // Both users open the same direct conversation concurrently.
     let (a, b) = (actor("demo", "ann"), actor("demo", "bob"));
-    let direct = site.world.direct_id(&a.tenant, &a.user, &b.user).unwrap();
+    let direct = harness.world.direct_id(&a.tenant, &a.user, &b.user).unwrap();
     let (from_a, from_b) = tokio::join!(
         edge.ask(&a, direct, UserCommand::OpenDirect { with: b.user.clone() }),
         edge.ask(&b, direct, UserCommand::OpenDirect { with: a.user.clone() }),
@@ -82,17 +82,18 @@ async fn members_find_their_conversations_in_their_inbox() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_note_to_a_home_that_is_down_arrives_when_it_is_back_though_its_sender_has_died() {
-    let mut site = Harness::empty(THREE);
+async fn a_note_survives_its_sender_and_arrives_when_the_target_region_returns() {
+    let mut harness = Harness::empty(THREE);
     let (one, two, three) = (node("r1/core/1"), node("r2/core/1"), node("r3/core/1"));
-    site.add(&one);
-    let edge = site.edge(&node("r1/edge/1"));
-    // A single-region user whose own stream is at home in region 2, which is down; and one in
+    harness.add(&one);
+    let edge = harness.edge(&node("r1/edge/1"));
+    // Pick one single-region user whose stream is homed in region 2, which is down, and one in
     // region 1.
     let at_home_in = |region: u16| {
         let mut names = (0..).map(|n| format!("user-{n}"));
         let home = |name: &String| {
-            site.world
+            harness
+                .world
                 .user_stream_id(&actor("local", name).tenant, &user(name))
                 .unwrap()
                 .shard
@@ -103,7 +104,7 @@ async fn a_note_to_a_home_that_is_down_arrives_when_it_is_back_though_its_sender
         names.find(home).unwrap()
     };
     let (far, near) = (at_home_in(2), at_home_in(1));
-    let shard = *site
+    let shard = *harness
         .world
         .shards_homed_in(wire::RegionId(1))
         .iter()
@@ -113,11 +114,11 @@ async fn a_note_to_a_home_that_is_down_arrives_when_it_is_back_though_its_sender
     edge.create(&actor("local", "ann"), id, &[&far, &near]).await;
     until_in(&edge, "local", &near, id, true).await;
 
-    site.kill(&one);
-    site.add(&one);
-    site.add(&two);
-    site.add(&three);
-    let edge = site.edge(&node("r2/edge/1"));
+    harness.kill(&one);
+    harness.add(&one);
+    harness.add(&two);
+    harness.add(&three);
+    let edge = harness.edge(&node("r2/edge/1"));
     until_in(&edge, "local", &far, id, true).await;
     until_in(&edge, "local", &near, id, true).await;
 }

@@ -1,4 +1,4 @@
-//! Whom users block: their own streams tell the direct conversations.
+//! Tests that a user stream forwards blocks to direct conversations.
 
 use wire::ErrorCode;
 use wire::command::{Answer, Query, UserCommand};
@@ -7,11 +7,11 @@ use wire::person::ProfileChange;
 use super::edge::{actor, send, user};
 use super::harness::{DEADLINE, Harness, ONE, node};
 
-/// No edge helps: the one that took the block may have died.
+/// This must work without an edge, because the edge that received the block may have crashed.
 #[tokio::test(start_paused = true)]
-async fn a_direct_conversation_learns_of_a_block_and_keeps_it_when_owners_die() {
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge(&node("r1/edge/1"));
+async fn a_block_reaches_the_direct_conversation_and_survives_a_takeover() {
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let (ann, bob) = (actor("demo", "ann"), actor("demo", "bob"));
     let own = edge.world.user_stream_id(&ann.tenant, &ann.user).unwrap();
     let direct = edge.world.direct_id(&ann.tenant, &ann.user, &bob.user).unwrap();
@@ -27,12 +27,12 @@ async fn a_direct_conversation_learns_of_a_block_and_keeps_it_when_owners_die() 
     let began = tokio::time::Instant::now();
     let mut n = 0;
     while edge.ask(&bob, direct, send(&format!("m-{n}"), "x")).await.is_ok() {
-        assert!(began.elapsed() < DEADLINE, "the direct conversation was not told");
+        assert!(began.elapsed() < DEADLINE, "the direct conversation was not notified");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         n += 1;
     }
-    let owner = site.owner(&direct.shard).await;
-    site.kill(&owner);
+    let owner = harness.owner(&direct.shard).await;
+    harness.kill(&owner);
     let refused = edge.ask(&bob, direct, send("late", "x")).await.unwrap_err();
     assert_eq!(refused.code, ErrorCode::Blocked);
 
@@ -43,5 +43,5 @@ async fn a_direct_conversation_learns_of_a_block_and_keeps_it_when_owners_die() 
     };
     assert_eq!((seen.profile.display_name.as_str(), seen.private), ("Ann", None));
     let other = edge.query(&bob, own, Query::Person { user: user("cem") }).await.unwrap_err();
-    assert_eq!(other.code, ErrorCode::BadRequest, "not the stream of the user who is named");
+    assert_eq!(other.code, ErrorCode::BadRequest, "the query must target the named user's stream");
 }

@@ -1,4 +1,4 @@
-//! How far members have read.
+//! Tests for read and delivery receipts.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use wire::{ConversationId, DeviceId, RegionId};
 use super::edge::{Stream, actor, send};
 use super::harness::{Harness, THREE, node};
 
-/// Says how far somebody is, as their edge does.
-pub(crate) async fn say(
+/// Sends a receipt for a user, as their edge would.
+pub(crate) async fn send_receipt(
     stream: &mut Stream,
     actor: &Actor,
     id: ConversationId,
@@ -23,7 +23,7 @@ pub(crate) async fn say(
     stream.raw(frame.to_bytes()).await;
 }
 
-/// What each member has read, and what they have got.
+/// Returns the read seq and the delivered seq of each member.
 async fn read(stream: &mut Stream, id: ConversationId) -> BTreeMap<String, (u64, u64)> {
     let ann = actor("demo", "ann");
     let answer = stream.query(Some(&ann), id, Query::Receipts { seq: Some(3) }).await;
@@ -37,26 +37,26 @@ async fn read(stream: &mut Stream, id: ConversationId) -> BTreeMap<String, (u64,
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_read_stays_read_over_a_takeover_and_a_move() {
-    let mut site = Harness::start(THREE).await;
-    let edge = site.edge(&node("r2/edge/1"));
+async fn read_receipts_survive_a_takeover_and_a_move() {
+    let mut harness = Harness::start(THREE).await;
+    let edge = harness.edge(&node("r2/edge/1"));
     let (ann, cem) = (actor("demo", "ann"), actor("demo", "cem"));
     let bob_on = |device: &str| Actor {
         device: Some(DeviceId::new(device).unwrap()),
         ..actor("demo", "bob")
     };
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &["bob", "cem"]).await;
     let mut stream = edge.open(id.shard).await;
     for n in 1..=5 {
         stream.command(&ann, id, send(&format!("m-{n}"), "x")).await.unwrap().unwrap();
     }
     stream.watch(id, None, &[]).await.unwrap().unwrap();
-    say(&mut stream, &bob_on("phone"), id, true, 3).await;
-    // Neither lowers a cursor, nor moves one past the last message.
-    say(&mut stream, &bob_on("desk"), id, true, 2).await;
-    say(&mut stream, &cem, id, false, 99).await;
-    say(&mut stream, &actor("demo", "stranger"), id, true, 5).await;
+    send_receipt(&mut stream, &bob_on("phone"), id, true, 3).await;
+    // A receipt can neither lower a cursor nor move it past the last message.
+    send_receipt(&mut stream, &bob_on("desk"), id, true, 2).await;
+    send_receipt(&mut stream, &cem, id, false, 99).await;
+    send_receipt(&mut stream, &actor("demo", "stranger"), id, true, 5).await;
     let expected: BTreeMap<String, (u64, u64)> =
         [("ann", (5, 5)), ("bob", (3, 3)), ("cem", (0, 5))]
             .map(|(name, cursors)| (name.to_owned(), cursors))
@@ -73,20 +73,20 @@ async fn what_is_read_stays_read_over_a_takeover_and_a_move() {
     let signal = |read, seq| Signal::Receipt { read, seq, private: false };
     assert_eq!(told, [("bob".to_owned(), signal(true, 3)), ("cem".to_owned(), signal(false, 5))]);
 
-    // What was answered was committed.
-    site.kill(&node("r1/core/1"));
+    // Receipts that a query has returned are committed.
+    harness.kill(&node("r1/core/1"));
     let mut stream = edge.open(id.shard).await;
     assert_eq!(read(&mut stream, id).await, expected);
-    // The new owner knows nothing of the cursor before.
-    say(&mut stream, &bob_on("desk"), id, true, 1).await;
+    // The new owner does not have the previous cursor in memory.
+    send_receipt(&mut stream, &bob_on("desk"), id, true, 1).await;
     assert_eq!(read(&mut stream, id).await, expected);
 
-    say(&mut stream, &bob_on("desk"), id, true, 4).await;
-    let core = site.cores[&node("r2/core/1")].core.clone();
-    site.add(&node("r1/core/1"));
-    site.settled().await;
+    send_receipt(&mut stream, &bob_on("desk"), id, true, 4).await;
+    let core = harness.cores[&node("r2/core/1")].core.clone();
+    harness.add(&node("r1/core/1"));
+    harness.settled().await;
     let to = core.move_conversation(id, RegionId(3)).await.unwrap();
     let mut there = edge.open(to.shard).await;
     let moved = read(&mut there, id).await;
-    assert_eq!(moved["bob"], (4, 4), "what was said last is there, too");
+    assert_eq!(moved["bob"], (4, 4), "the last receipt before the move is preserved");
 }

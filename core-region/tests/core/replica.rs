@@ -1,8 +1,8 @@
-//! A core answers an edge from the rows of its region about conversations that another serves.
+//! Tests for reads from a region's replica of conversations that are served in another region.
 
 use std::time::Duration;
 
-use store::simulated::Trouble;
+use store::simulated::ReplicaFaults;
 use wire::change::Event;
 use wire::command::{Actor, Amendment, Answer, Query, Refusal, UserCommand};
 use wire::stream::{AsOf, FromOwner, Purpose, ToReplica};
@@ -15,22 +15,22 @@ const HOME: RegionId = RegionId(1);
 const AWAY: RegionId = RegionId(2);
 const FAR: RegionId = RegionId(3);
 
-/// An edge beside a core of another region than the one that serves this group of ann and bob, in
-/// which ann has said "1" to "3".
+/// Creates a group of ann and bob in which ann has sent "1" to "3". The returned edge is in a
+/// region that does not serve the group.
 async fn talk(tenant: &str, durability: Durability) -> (Harness, Edge, Actor, ConversationId) {
-    let mut site = Harness::start(THREE).await;
-    let edge = site.edge(&node("r2/edge/1"));
-    let shards = site.world.shards_homed_in(HOME);
+    let mut harness = Harness::start(THREE).await;
+    let edge = harness.edge(&node("r2/edge/1"));
+    let shards = harness.world.shards_homed_in(HOME);
     let shard = shards.into_iter().find(|shard| shard.durability == durability).unwrap();
     let (ann, id) = (actor(tenant, "ann"), edge.group_in(shard));
     edge.create(&ann, id, &["bob"]).await;
     for n in 1..=3 {
         edge.send(&ann, id, &format!("m-{n}"), &n.to_string()).await;
     }
-    (site, edge, ann, id)
+    (harness, edge, ann, id)
 }
 
-/// How far the owner is.
+/// Returns the conversation's head at the owner.
 async fn head(edge: &Edge, actor: &Actor, id: ConversationId) -> AsOf {
     match edge.query(actor, id, Query::View { members_after: None }).await.unwrap() {
         Answer::View { view, .. } => {
@@ -57,7 +57,7 @@ async fn ask(
     }
 }
 
-/// The answer, once the region has all that it takes.
+/// Retries a replica read until the region has the required rows, and returns the response.
 async fn answered(
     edge: &Edge,
     reader: &Actor,
@@ -73,10 +73,10 @@ async fn answered(
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(DEADLINE, asking).await.expect("the rows do not come")
+    tokio::time::timeout(DEADLINE, asking).await.expect("the rows were not replicated in time")
 }
 
-/// The names of the newest messages.
+/// Returns the `client_msg_id`s of the newest messages, read from the replica.
 async fn shown(edge: &Edge, reader: &Actor, id: ConversationId, as_of: AsOf) -> Vec<String> {
     match answered(edge, reader, id, (newest(200), as_of)).await {
         Answer::History { messages, head_seq, head_ver, .. } => {
@@ -88,16 +88,16 @@ async fn shown(edge: &Edge, reader: &Actor, id: ConversationId, as_of: AsOf) -> 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_page_is_read_in_its_own_region_and_shows_what_the_edge_knows_and_no_more() {
-    let (site, edge, ann, id) = talk("demo", Durability::MultiRegion).await;
+async fn a_replica_serves_pages_locally_and_only_up_to_the_version_of_the_edge() {
+    let (harness, edge, ann, id) = talk("demo", Durability::MultiRegion).await;
     let known = head(&edge, &ann, id).await;
     edge.send(&ann, id, "m-4", "4").await;
     let later = head(&edge, &ann, id).await;
     assert_eq!(shown(&edge, &ann, id, later).await, ["m-1", "m-2", "m-3", "m-4"]);
 
-    // From here on no read can leave the region.
-    site.simulated().cut(AWAY, HOME);
-    site.simulated().cut(AWAY, FAR);
+    // From here on, no read can leave the region.
+    harness.simulated().cut(AWAY, HOME);
+    harness.simulated().cut(AWAY, FAR);
     assert_eq!(shown(&edge, &ann, id, later).await, ["m-1", "m-2", "m-3", "m-4"]);
     assert_eq!(shown(&edge, &ann, id, known).await, ["m-1", "m-2", "m-3"]);
     let changes = Query::Changes { after_ver: known.ver, limit: 9 };
@@ -110,20 +110,20 @@ async fn a_page_is_read_in_its_own_region_and_shows_what_the_edge_knows_and_no_m
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_region_that_lacks_a_change_shows_no_page_that_it_might_concern() {
-    let (site, edge, ann, id) = talk("demo", Durability::MultiRegion).await;
+async fn a_replica_that_misses_a_change_rejects_pages_that_it_may_affect() {
+    let (harness, edge, ann, id) = talk("demo", Durability::MultiRegion).await;
     let known = head(&edge, &ann, id).await;
     shown(&edge, &ann, id, known).await;
 
-    let deaf = Trouble { lost: 1.0, ..Trouble::default() };
-    site.simulated().set_trouble(AWAY, deaf);
+    let deaf = ReplicaFaults { lost: 1.0, ..ReplicaFaults::default() };
+    harness.simulated().set_replica_faults(AWAY, deaf);
     let (client_msg_id, seq) = (ClientMsgId::new("d-1").unwrap(), 2);
     let deleted = UserCommand::Amend { client_msg_id, seq, amendment: Amendment::Delete };
     edge.ask(&ann, id, deleted).await.unwrap();
     let now = head(&edge, &ann, id).await;
-    // The owner projects before it answers a page.
+    // Reading history forces the owner to project.
     edge.history(&ann, id).await;
-    site.simulated().set_trouble(AWAY, Trouble::default());
+    harness.simulated().set_replica_faults(AWAY, ReplicaFaults::default());
     edge.send(&ann, id, "m-4", "4").await;
     let later = head(&edge, &ann, id).await;
     edge.history(&ann, id).await;
@@ -134,7 +134,7 @@ async fn a_region_that_lacks_a_change_shows_no_page_that_it_might_concern() {
     }
     answered(&edge, &ann, id, (newest(1), later)).await;
 
-    site.simulated().repair(AWAY);
+    harness.simulated().repair(AWAY);
     match ask(&edge, &node("r2/core/1"), &ann, id, (old, later)).await {
         Ok(Answer::History { messages, .. }) => {
             let is_deleted = |event: &Event| event.message().is_some_and(|it| it.is_deleted());
@@ -147,15 +147,15 @@ async fn a_region_that_lacks_a_change_shows_no_page_that_it_might_concern() {
 
 #[tokio::test(start_paused = true)]
 async fn a_conversation_of_a_lost_region_can_be_read_in_the_others() {
-    let (mut site, edge, ann, id) = talk("local", Durability::Region).await;
+    let (mut harness, edge, ann, id) = talk("local", Durability::Region).await;
     let known = head(&edge, &ann, id).await;
     shown(&edge, &ann, id, known).await;
-    site.kill(&node("r1/core/1"));
+    harness.kill(&node("r1/core/1"));
     for other in [AWAY, FAR] {
-        site.simulated().cut(HOME, other);
+        harness.simulated().cut(HOME, other);
     }
     assert_eq!(shown(&edge, &ann, id, known).await, ["m-1", "m-2", "m-3"]);
     let of_another_term = AsOf { epoch: known.epoch.next(), ..known };
     let answer = ask(&edge, &node("r2/core/1"), &ann, id, (newest(9), of_another_term)).await;
-    assert!(answer.is_err(), "what another term has said is not here: {answer:?}");
+    assert!(answer.is_err(), "the replica does not have the changes of another term: {answer:?}");
 }

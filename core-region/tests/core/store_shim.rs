@@ -1,23 +1,22 @@
-//! A store between a test and its core: it delays, fails and forgets as the test wants.
+//! A store wrapper for tests that can block fence reads, hide cursors and count reads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
-use conversation::dedupe::Seen;
+use conversation::dedupe::DedupeEntry;
 use store::{Heads, Layer, Layered, Mark, Store, StoreError};
 use tokio::sync::watch;
 use wire::{ClientMsgId, ConversationId, Epoch, Position, ShardId, UserId};
 
-/// A store with a test between it and its core.
 #[derive(Clone)]
 pub(crate) struct StoreShim {
     store: Arc<dyn Store>,
     gate: Option<Gate>,
     forgets_cursors: bool,
-    /// Heads that were read.
+    /// The number of heads read.
     heads: Arc<AtomicUsize>,
-    /// Dedupe rows that were asked for one by one.
+    /// The number of individual deduplication lookups.
     lookups: Arc<AtomicUsize>,
 }
 
@@ -28,8 +27,8 @@ struct Gate {
 }
 
 impl StoreShim {
-    /// Reads of the fence wait at a gate, and are counted: a pause between the append and the
-    /// check.
+    /// Blocks and counts fence reads while the gate is closed, which pauses an owner between an
+    /// append and its fence check.
     pub(crate) fn gated(
         store: Arc<dyn Store>,
         open: watch::Receiver<bool>,
@@ -39,7 +38,7 @@ impl StoreShim {
         Arc::new(Layered(Self { gate, ..Self::new(store) }))
     }
 
-    /// It knows of no consumer's cursor: all begin with the log.
+    /// Hides all consumer cursors, so that every consumer starts at the beginning of the log.
     pub(crate) fn without_cursors(store: Arc<dyn Store>) -> Arc<dyn Store> {
         Arc::new(Layered(Self { forgets_cursors: true, ..Self::new(store) }))
     }
@@ -49,7 +48,7 @@ impl StoreShim {
         Arc::new(Layered(Self { heads, ..Self::new(store) }))
     }
 
-    /// Counts the dedupe lookups.
+    /// Counts the deduplication lookups.
     pub(crate) fn counting_lookups(
         store: Arc<dyn Store>,
         lookups: Arc<AtomicUsize>,
@@ -91,7 +90,7 @@ impl Layer for StoreShim {
         id: ConversationId,
         sender: &UserId,
         client_msg_id: &ClientMsgId,
-    ) -> Result<Option<Seen>, StoreError> {
+    ) -> Result<Option<DedupeEntry>, StoreError> {
         self.lookups.fetch_add(1, Ordering::SeqCst);
         self.store.dedupe(id, sender, client_msg_id).await
     }

@@ -1,4 +1,5 @@
-//! Owners that die, pause, disagree or hand over: what was acknowledged stays, once, in one order.
+//! Tests that acknowledged messages are kept exactly once and in one order when owners crash,
+//! pause, disagree or hand over.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,8 +16,8 @@ use super::edge::{Edge, Stream, ack, actor, send};
 use super::harness::{Harness, ONE, THREE, TWO_AT_HOME, eventually, node};
 use super::store_shim::StoreShim;
 
-/// Sends `m-<from>..`, one after the other, through whoever serves; returns the acks' seq and
-/// epoch.
+/// Sends `count` messages from `m-<from>` on, one at a time, through the current owner. Returns the
+/// seq and epoch of each ack.
 async fn send_all(edge: &Edge, id: ConversationId, from: usize, count: usize) -> Vec<(u64, u64)> {
     let ann = actor("demo", "ann");
     let mut acks = Vec::new();
@@ -39,23 +40,23 @@ fn all_ids(count: usize) -> Vec<(u64, String)> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn when_the_owner_dies_another_core_goes_on_and_a_retry_keeps_its_seq() {
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge(&node("r1/edge/1"));
+async fn another_core_takes_over_after_a_crash_and_a_retry_keeps_its_seq() {
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &[]).await;
     let before = send_all(&edge, id, 0, 20).await;
-    // In flight when it dies: the outcome is unknown, so all of it is sent again.
+    // These are in flight during the crash. Their outcome is unknown, so all are resent.
     let mut stream = edge.open(id.shard).await;
     for n in 20..60 {
         stream.start(&ann, id, send(&format!("m-{n}"), "x")).await;
     }
     stream.flush().await;
-    let owner = site.owner(&id.shard).await;
-    site.kill(&owner);
+    let owner = harness.owner(&id.shard).await;
+    harness.kill(&owner);
     let after = send_all(&edge, id, 20, 60).await;
-    assert_ne!(site.owner(&id.shard).await, owner);
+    assert_ne!(harness.owner(&id.shard).await, owner);
     let seqs: Vec<u64> = before.iter().chain(&after).map(|(seq, _)| *seq).collect();
     assert_eq!(seqs, (1..=80).collect::<Vec<_>>());
     assert!(after.last().unwrap().1 > before[0].1, "the epoch is higher");
@@ -67,18 +68,18 @@ async fn when_the_owner_dies_another_core_goes_on_and_a_retry_keeps_its_seq() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_owner_stops_asking_the_store_about_new_sends_and_still_knows_every_retry() {
-    let mut site = Harness::empty(ONE);
+async fn a_new_owner_stops_dedupe_lookups_for_new_sends_and_still_detects_retries() {
+    let mut harness = Harness::empty(ONE);
     let (first, second) = (node("r1/core/1"), node("r1/core/2"));
-    site.add(&first);
-    let edge = site.edge(&node("r1/edge/1"));
-    let (ann, id) = (actor("demo", "ann"), edge.group_in(site.shard(1, 0)));
+    harness.add(&first);
+    let edge = harness.edge(&node("r1/edge/1"));
+    let (ann, id) = (actor("demo", "ann"), edge.group_in(harness.shard(1, 0)));
     edge.create(&ann, id, &[]).await;
     send_all(&edge, id, 0, 20).await;
     let lookups = Arc::new(AtomicUsize::new(0));
-    let store = StoreShim::counting_lookups(site.store(second.region), lookups.clone());
-    site.add_with(&second, store, Limits::default());
-    site.kill(&first);
+    let store = StoreShim::counting_lookups(harness.store(second.region), lookups.clone());
+    harness.add_with(&second, store, Limits::default());
+    harness.kill(&first);
     send_all(&edge, id, 20, 200).await;
     let before = lookups.load(Ordering::SeqCst);
     assert!(before > 0, "the conversation was loaded");
@@ -91,14 +92,14 @@ async fn a_new_owner_stops_asking_the_store_about_new_sends_and_still_knows_ever
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_shard_is_handed_over_without_an_error_and_back() {
-    let mut site = Harness::empty(ONE);
+async fn a_shard_is_handed_over_and_back_without_errors() {
+    let mut harness = Harness::empty(ONE);
     let (first, second) = (node("r1/core/1"), node("r1/core/2"));
-    site.add(&first);
-    site.settled().await;
-    let edge = site.edge(&node("r1/edge/1"));
+    harness.add(&first);
+    harness.settled().await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
-    let shards = [site.shard(1, 0), site.shard(1, 1)];
+    let shards = [harness.shard(1, 0), harness.shard(1, 1)];
     let ids = shards.map(|shard| edge.group_in(shard));
     for id in ids {
         edge.create(&ann, id, &[]).await;
@@ -110,20 +111,21 @@ async fn a_shard_is_handed_over_without_an_error_and_back() {
             tokio::spawn(async move { send_all(&edge, id, 0, 400).await })
         })
         .collect();
-    site.add(&second);
-    // The newcomer gets its share; then the first gives the rest away; then takes its share back.
-    let shares = |site: &Harness, node: &NodeId| site.cores[node].core.status().serving().count();
-    eventually("the newcomer's share", || {
-        (shares(&site, &second) == expected(&site, &second)).then_some(())
+    harness.add(&second);
+    // The new core gets its share. The first core then drains, and afterward takes its share back.
+    let shares =
+        |harness: &Harness, node: &NodeId| harness.cores[node].core.status().serving().count();
+    eventually("the new core to get its share", || {
+        (shares(&harness, &second) == expected(&harness, &second)).then_some(())
     })
     .await;
-    let draining = site.cores[&first].core.clone();
+    let draining = harness.cores[&first].core.clone();
     draining.drain().await;
-    site.settled().await;
-    assert_eq!((shares(&site, &first), shares(&site, &second)), (0, 2));
+    harness.settled().await;
+    assert_eq!((shares(&harness, &first), shares(&harness, &second)), (0, 2));
     draining.undrain();
-    eventually("its share again", || {
-        (shares(&site, &first) == expected(&site, &first)).then_some(())
+    eventually("the first core to get its share back", || {
+        (shares(&harness, &first) == expected(&harness, &first)).then_some(())
     })
     .await;
     for (id, sending) in ids.into_iter().zip(sending) {
@@ -135,60 +137,60 @@ async fn a_shard_is_handed_over_without_an_error_and_back() {
         assert!(acks.is_sorted_by_key(|(_, epoch)| *epoch), "the epoch never falls");
         assert_eq!(edge.history(&ann, id).await.len(), 200);
     }
-    assert!(site.cores.values().all(|running| running.core.status().panicked.is_empty()));
+    assert!(harness.cores.values().all(|running| running.core.status().panicked.is_empty()));
 }
 
-/// What a rolling restart met: an invitation that the owner had answered long ago waited in its
-/// channel, and it took the shard back from the successor.
+/// Regression test from a rolling restart: a handover request that the owner had fulfilled long ago
+/// was still queued, so the owner took the shard back from its successor.
 #[tokio::test(start_paused = true)]
-async fn a_draining_core_does_not_take_back_what_it_has_handed_over() {
-    let mut site = Harness::empty(ONE);
+async fn a_draining_core_does_not_reclaim_a_shard_after_handing_it_over() {
+    let mut harness = Harness::empty(ONE);
     let (first, second) = (node("r1/core/1"), node("r1/core/2"));
-    site.add(&first);
-    site.add(&second);
-    site.settled().await;
-    let terms = |site: &Harness, of: &NodeId| -> BTreeMap<ShardId, u64> {
-        let status = site.cores[of].core.status();
+    harness.add(&first);
+    harness.add(&second);
+    harness.settled().await;
+    let terms = |harness: &Harness, of: &NodeId| -> BTreeMap<ShardId, u64> {
+        let status = harness.cores[of].core.status();
         status.serving().map(|shard| (shard.shard, shard.epoch)).collect()
     };
-    let before = terms(&site, &first);
+    let before = terms(&harness, &first);
     assert!(!before.is_empty());
     for shard in before.keys() {
-        let channel = site.cores[&second].mesh.open(&first, Purpose::Control).await.unwrap();
+        let channel = harness.cores[&second].mesh.open(&first, Purpose::Control).await.unwrap();
         let (mut sender, mut receiver) = channel.split();
         let invitation = NodeRequest::Handover { rid: 1, shard: *shard };
         sender.send(invitation.to_bytes()).await.unwrap();
         receiver.recv().await.unwrap().unwrap();
     }
-    site.cores[&first].core.drain().await;
-    site.settled().await;
-    let after = terms(&site, &second);
+    harness.cores[&first].core.drain().await;
+    harness.settled().await;
+    let after = terms(&harness, &second);
     for (shard, epoch) in before {
-        assert_eq!(after[&shard], epoch + 1, "{shard} changed hands once");
+        assert_eq!(after[&shard], epoch + 1, "{shard} changed owner exactly once");
     }
 }
 
-/// How many of the world's shards should be a core's while all cores live.
-fn expected(site: &Harness, node: &NodeId) -> usize {
-    let live = topology::placement::LiveNodes::new(site.cores.keys().cloned());
-    let shards = site.world.all_shards();
+/// Returns the number of shards that a core should own while all cores are alive.
+fn expected(harness: &Harness, node: &NodeId) -> usize {
+    let live = topology::placement::LiveNodes::new(harness.cores.keys().cloned());
+    let shards = harness.world.all_shards();
     shards
         .iter()
         .filter(|shard| {
-            topology::placement::owner(&site.world, shard, &live).as_ref() == Some(node)
+            topology::placement::owner(&harness.world, shard, &live).as_ref() == Some(node)
         })
         .count()
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_owner_that_stops_answers_what_it_took_in_and_ends_its_streams() {
-    let mut site = Harness::empty(ONE);
+async fn a_stopping_owner_replies_to_accepted_requests_and_closes_its_streams() {
+    let mut harness = Harness::empty(ONE);
     let first = node("r1/core/1");
-    let core = site.add(&first);
-    site.settled().await;
-    let edge = site.edge(&node("r1/edge/1"));
+    let core = harness.add(&first);
+    harness.settled().await;
+    let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &[]).await;
     let mut stream = edge.open(id.shard).await;
     let first_send = stream.start(&ann, id, send("m-0", "x")).await;
@@ -196,62 +198,68 @@ async fn an_owner_that_stops_answers_what_it_took_in_and_ends_its_streams() {
     stream.answer(first_send).await.unwrap().unwrap();
     let began = tokio::time::Instant::now();
     core.stop(Duration::from_secs(20)).await;
-    assert!(began.elapsed() < Duration::from_secs(15), "every task ends by itself");
+    assert!(began.elapsed() < Duration::from_secs(15), "every task stops before the deadline");
     assert!(stream.next().await.is_none());
     assert_eq!(stream.ended, Some(StreamEnd::Stopping));
-    let status = site.status(&first, &id.shard);
+    let status = harness.status(&first, &id.shard);
     assert_eq!((status.stage, status.committed), (Stage::Elsewhere, status.projected));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_zombie_acknowledges_nothing_and_ends_its_streams() {
-    let mut site = Harness::empty(ONE);
+async fn a_superseded_owner_acknowledges_nothing_and_closes_its_streams() {
+    let mut harness = Harness::empty(ONE);
     let (first, second) = (node("r1/core/1"), node("r1/core/2"));
     let (open_gate, open) = watch::channel(true);
     let waiting = Arc::new(AtomicUsize::new(0));
-    let store = site.store(first.region);
-    site.add_with(&first, StoreShim::gated(store, open, waiting.clone()), Limits::default());
-    site.settled().await;
-    let edge = site.edge_to(&node("r1/edge/1"), &[&first]);
+    let store = harness.store(first.region);
+    harness.add_with(&first, StoreShim::gated(store, open, waiting.clone()), Limits::default());
+    harness.settled().await;
+    let edge = harness.edge_to(&node("r1/edge/1"), &[&first]);
     let ann = actor("demo", "ann");
-    let id = edge.group_in(site.shard(1, 0));
+    let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &[]).await;
     send_all(&edge, id, 0, 3).await;
-    let committed = site.status(&first, &id.shard).committed;
+    let committed = harness.status(&first, &id.shard).committed;
 
-    // The zombie appends, and pauses before it looks at the fence.
+    // The old owner appends, then pauses before it reads the fence.
     let mut stream = edge.open(id.shard).await;
     open_gate.send_replace(false);
     let waited = waiting.load(Ordering::SeqCst);
     let unanswered = stream.start(&ann, id, send("m-3", "x")).await;
     stream.flush().await;
-    eventually("its append", || (waiting.load(Ordering::SeqCst) > waited + 1).then_some(())).await;
+    eventually("the old owner's append", || {
+        (waiting.load(Ordering::SeqCst) > waited + 1).then_some(())
+    })
+    .await;
 
-    // Another, who knows nothing of the first, takes the shard and finds the append in the tail.
-    site.add_alone(&second);
-    let other = site.edge_to(&node("r1/edge/2"), &[&second]);
+    // A core that cannot see the first one takes over the shard and finds the append in the tail of
+    // the log.
+    harness.add_alone(&second);
+    let other = harness.edge_to(&node("r1/edge/2"), &[&second]);
     let retried = other.send(&ann, id, "m-3", "x").await;
     assert_eq!((retried.seq, retried.duplicate), (4, true));
     assert_eq!(other.send(&ann, id, "m-4", "x").await.seq, 5);
 
     open_gate.send_replace(true);
-    assert_eq!(stream.answer(unanswered).await, None, "never acknowledged by the zombie");
+    assert_eq!(stream.answer(unanswered).await, None, "the old owner must not acknowledge");
     assert!(matches!(stream.ended, Some(StreamEnd::NotOwner { .. })), "{:?}", stream.ended);
-    assert_eq!(site.status(&first, &id.shard).committed, committed);
+    assert_eq!(harness.status(&first, &id.shard).committed, committed);
     assert_eq!(other.history(&ann, id).await, all_ids(5));
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_who_both_believe_to_be_the_owner_lose_and_double_nothing() {
-    let mut site = Harness::empty(ONE);
+async fn two_competing_owners_neither_lose_nor_duplicate_messages() {
+    let mut harness = Harness::empty(ONE);
     let (first, second) = (node("r1/core/1"), node("r1/core/2"));
-    // Neither knows of the other, so each takes the shard whenever it may.
-    site.add_alone(&first);
-    site.add_alone(&second);
-    let edges =
-        [site.edge_to(&node("r1/edge/1"), &[&first]), site.edge_to(&node("r1/edge/2"), &[&second])];
+    // The cores cannot see each other, so each claims the shard whenever it can.
+    harness.add_alone(&first);
+    harness.add_alone(&second);
+    let edges = [
+        harness.edge_to(&node("r1/edge/1"), &[&first]),
+        harness.edge_to(&node("r1/edge/2"), &[&second]),
+    ];
     let ann = actor("demo", "ann");
-    let id = edges[0].group_in(site.shard(1, 0));
+    let id = edges[0].group_in(harness.shard(1, 0));
     edges[0].create(&ann, id, &[]).await;
     let sending = edges.map(|edge| {
         tokio::spawn(async move {
@@ -272,8 +280,7 @@ async fn two_who_both_believe_to_be_the_owner_lose_and_double_nothing() {
         acked.extend(acks);
         edge = Some(of);
     }
-    // An owner that was superseded while it was idle shows what it knew. One that writes looks at
-    // the fence first.
+    // An idle owner that was superseded serves stale reads. A write forces it to check the fence.
     let edge = edge.unwrap();
     acked.push((edge.send(&ann, id, "last", "x").await.seq, "last".into()));
     acked.sort();
@@ -282,11 +289,11 @@ async fn two_who_both_believe_to_be_the_owner_lose_and_double_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn when_a_home_region_is_lost_its_successor_goes_on_and_gives_back() {
-    let mut site = Harness::start(THREE).await;
-    let edge = site.edge(&node("r2/edge/1"));
+async fn a_successor_region_serves_a_lost_home_region_and_hands_back() {
+    let mut harness = Harness::start(THREE).await;
+    let edge = harness.edge(&node("r2/edge/1"));
     let ann = actor("demo", "ann");
-    let shard = *site
+    let shard = *harness
         .world
         .shards_homed_in(wire::RegionId(1))
         .iter()
@@ -295,16 +302,23 @@ async fn when_a_home_region_is_lost_its_successor_goes_on_and_gives_back() {
     let id = edge.group_in(shard);
     edge.create(&ann, id, &["bob"]).await;
     let home = node("r1/core/1");
-    assert_eq!(site.owner(&shard).await, home);
+    assert_eq!(harness.owner(&shard).await, home);
     let before = send_all(&edge, id, 0, 10).await;
-    site.simulated().crash(home.region, store::simulated::Crash::Machine);
-    site.kill(&home);
+    harness.simulated().crash(home.region, store::simulated::Crash::Machine);
+    harness.kill(&home);
     let after = send_all(&edge, id, 10, 10).await;
-    assert_eq!(site.owner(&shard).await, node("r2/core/1"), "the first in its order of succession");
-    site.simulated().restart(home.region);
-    site.simulated().repair(home.region);
-    site.add(&home);
-    eventually("home again", || (site.owners(&shard) == [home.clone()]).then_some(())).await;
+    assert_eq!(
+        harness.owner(&shard).await,
+        node("r2/core/1"),
+        "the first successor region takes over"
+    );
+    harness.simulated().restart(home.region);
+    harness.simulated().repair(home.region);
+    harness.add(&home);
+    eventually("the home region to serve the shard again", || {
+        (harness.owners(&shard) == [home.clone()]).then_some(())
+    })
+    .await;
     let back = send_all(&edge, id, 20, 10).await;
     let all: Vec<_> = [before, after, back].concat();
     assert_eq!(all.iter().map(|(seq, _)| *seq).collect::<Vec<_>>(), (1..=30).collect::<Vec<_>>());
@@ -322,26 +336,30 @@ async fn when_a_home_region_is_lost_its_successor_goes_on_and_gives_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_region_that_drains_gives_to_its_successor_in_one_step_and_takes_back() {
-    let mut site = Harness::start(TWO_AT_HOME).await;
-    let edge = site.edge(&node("r3/edge/1"));
+async fn a_draining_region_hands_over_directly_to_its_successor_and_takes_the_shard_back() {
+    let mut harness = Harness::start(TWO_AT_HOME).await;
+    let edge = harness.edge(&node("r3/edge/1"));
     let ann = actor("demo", "ann");
-    let shard = site.shard(1, 0);
+    let shard = harness.shard(1, 0);
     let id = edge.group_in(shard);
     let epoch = edge.create(&ann, id, &[]).await.epoch;
     let sending = {
         let edge = Edge::new(edge.world.clone(), edge.mesh.clone());
         tokio::spawn(async move { send_all(&edge, id, 0, 300).await })
     };
-    let home = ["r1/core/1", "r1/core/2"].map(|name| site.cores[&node(name)].core.clone());
+    let home = ["r1/core/1", "r1/core/2"].map(|name| harness.cores[&node(name)].core.clone());
     tokio::join!(home[0].drain(), home[1].drain());
-    eventually("the successor", || (site.owners(&shard) == [node("r2/core/1")]).then_some(()))
+    eventually("the successor", || (harness.owners(&shard) == [node("r2/core/1")]).then_some(()))
         .await;
     let away = edge.send(&ann, id, "away", "x").await;
-    assert_eq!(away.epoch.0, epoch.0 + 1, "not by way of the neighbour that drains too");
+    assert_eq!(
+        away.epoch.0,
+        epoch.0 + 1,
+        "the shard must not pass through the other draining core"
+    );
     home.iter().for_each(Core::undrain);
-    eventually("home again", || {
-        site.owners(&shard).iter().any(|owner| owner.region == shard.home).then_some(())
+    eventually("the home region to serve the shard again", || {
+        harness.owners(&shard).iter().any(|owner| owner.region == shard.home).then_some(())
     })
     .await;
     let acks = sending.await.unwrap();
@@ -350,13 +368,13 @@ async fn a_region_that_drains_gives_to_its_successor_in_one_step_and_takes_back(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_core_that_does_not_serve_a_shard_says_who_does() {
-    let mut site = Harness::start(ONE).await;
-    let edge = site.edge(&node("r1/edge/1"));
-    let shard = site.shard(1, 0);
+async fn a_core_that_does_not_serve_a_shard_redirects_to_the_owner() {
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
+    let shard = harness.shard(1, 0);
     edge.open(shard).await;
-    let owner = site.owner(&shard).await;
-    let other = site.cores.keys().find(|node| **node != owner).unwrap();
+    let owner = harness.owner(&shard).await;
+    let other = harness.cores.keys().find(|node| **node != owner).unwrap();
     let end = Stream::open(&edge.mesh, shard, other).await.unwrap().err();
     assert_eq!(end, Some(StreamEnd::NotOwner { owner: Some(owner) }));
 }

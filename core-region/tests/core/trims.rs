@@ -1,4 +1,4 @@
-//! Owners trim their logs, and nobody who still reads them notices.
+//! Tests that owners trim their logs without affecting readers.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -13,17 +13,17 @@ use super::notes::until_in;
 
 const HOME: RegionId = RegionId(1);
 
-/// With logs that keep a row for half a second, and no core yet.
-fn forgetful(mut site: Harness) -> Harness {
-    for zone in &mut Arc::make_mut(&mut site.world).zones {
+/// Sets the log retention to half a second. Must be called before any core is started.
+fn with_short_retention(mut harness: Harness) -> Harness {
+    for zone in &mut Arc::make_mut(&mut harness.world).zones {
         zone.log_kept = Duration::from_millis(500);
     }
-    site
+    harness
 }
 
-/// One of each class.
-fn shards(site: &Harness) -> [(ShardId, &'static str); 2] {
-    let shards = site.world.shards_homed_in(HOME);
+/// Returns one shard of each durability, with its tenant.
+fn shards(harness: &Harness) -> [(ShardId, &'static str); 2] {
+    let shards = harness.world.shards_homed_in(HOME);
     [(Durability::MultiRegion, "demo"), (Durability::Region, "local")]
         .map(|(class, tenant)| (*shards.iter().find(|s| s.durability == class).unwrap(), tenant))
 }
@@ -41,9 +41,9 @@ async fn until_trimmed(store: &Arc<dyn Store>, shard: ShardId, up_to: Slot) {
     tokio::time::timeout(DEADLINE, trim).await.expect("the log is not trimmed");
 }
 
-/// Sends the messages of these numbers, and returns the slot before which they stand.
-async fn say(
-    site: &Harness,
+/// Sends the messages with these numbers, and returns the slot after them.
+async fn send_messages(
+    harness: &Harness,
     edge: &Edge,
     tenant: &str,
     id: ConversationId,
@@ -52,86 +52,91 @@ async fn say(
     for n in numbers {
         edge.send(&actor(tenant, "ann"), id, &format!("m-{n}"), "x").await;
     }
-    Slot(site.status(&node("r1/core/1"), &id.shard).committed)
+    Slot(harness.status(&node("r1/core/1"), &id.shard).committed)
 }
 
-async fn takeovers_after_a_trim(mut site: Harness) {
+async fn takeovers_after_a_trim(mut harness: Harness) {
     let one = node("r1/core/1");
-    site.add_all();
-    site.settled().await;
-    let edge = site.edge(&node("r2/edge/1"));
+    harness.add_all();
+    harness.settled().await;
+    let edge = harness.edge(&node("r2/edge/1"));
     let mut ids = Vec::new();
-    for (shard, tenant) in shards(&site) {
+    for (shard, tenant) in shards(&harness) {
         let id = edge.group_in(shard);
         edge.create(&actor(tenant, "ann"), id, &["bob"]).await;
-        let end = say(&site, &edge, tenant, id, 1..=40).await;
-        // The last row stays.
-        until_trimmed(&site.store(RegionId(2)), shard, Slot(end.0 - 1)).await;
+        let end = send_messages(&harness, &edge, tenant, id, 1..=40).await;
+        // The last row is never trimmed.
+        until_trimmed(&harness.store(RegionId(2)), shard, Slot(end.0 - 1)).await;
         ids.push((id, tenant));
     }
-    site.kill(&one);
-    site.add(&one);
+    harness.kill(&one);
+    harness.add(&one);
     for (id, tenant) in ids {
         let ann = actor(tenant, "ann");
         let mut stream = edge.open(id.shard).await;
         let again = ack(stream.command(&ann, id, send("m-7", "x")).await.unwrap());
-        assert_eq!(again.seq, 7, "{tenant}: a send that was repeated is known");
+        assert_eq!(again.seq, 7, "{tenant}: a retried send is deduplicated");
         let next = ack(stream.command(&ann, id, send("m-41", "x")).await.unwrap());
         assert_eq!(next.seq, 41, "{tenant}");
         assert_eq!(edge.history(&ann, id).await.len(), 41, "{tenant}");
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn who_takes_over_a_shard_after_a_trim_serves_it() {
-    takeovers_after_a_trim(forgetful(Harness::empty(THREE))).await;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_owner_serves_a_shard_after_a_trim() {
+    takeovers_after_a_trim(with_short_retention(Harness::empty(THREE))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_takes_over_a_shard_after_a_trim_on_disk_serves_it() {
+async fn a_new_owner_serves_a_shard_after_a_trim_on_disk() {
     let dir = tempfile::tempdir().unwrap();
-    takeovers_after_a_trim(forgetful(Harness::on_disk(THREE, dir.path()))).await;
+    takeovers_after_a_trim(with_short_retention(Harness::on_disk(THREE, dir.path()))).await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn what_a_region_or_a_consumer_has_not_read_is_not_trimmed() {
-    let mut site = forgetful(Harness::empty(THREE));
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_that_a_follower_or_consumer_has_not_read_are_not_trimmed() {
+    let mut harness = with_short_retention(Harness::empty(THREE));
     let [one, two, three] = ["r1/core/1", "r2/core/1", "r3/core/1"].map(node);
-    site.add(&one);
-    let edge = site.edge(&node("r1/edge/1"));
-    let [(wide, demo), (local, tenant)] = shards(&site);
-    let store = site.store(HOME);
-    // A member whose own stream is at home in region 2, which does not run.
-    let stream =
-        |name: &str| site.world.user_stream_id(&actor(tenant, name).tenant, &user(name)).unwrap();
+    harness.add(&one);
+    let edge = harness.edge(&node("r1/edge/1"));
+    let [(wide, demo), (local, tenant)] = shards(&harness);
+    let store = harness.store(HOME);
+    // A member whose user stream is homed in region 2, which is not running.
+    let stream = |name: &str| {
+        harness.world.user_stream_id(&actor(tenant, name).tenant, &user(name)).unwrap()
+    };
     let far = (0..)
         .map(|n| format!("user-{n}"))
         .find(|name| stream(name).shard.home == two.region)
         .unwrap();
     let held = edge.group_in(local);
     edge.create(&actor(tenant, "ann"), held, &[&far]).await;
-    let held_end = say(&site, &edge, tenant, held, 1..=20).await;
-    // Later rows of another log are trimmed.
+    let held_end = send_messages(&harness, &edge, tenant, held, 1..=20).await;
+    // Newer rows in another log are trimmed.
     let id = edge.group_in(wide);
     edge.create(&actor(demo, "ann"), id, &[]).await;
     for numbers in [1..=20, 21..=40] {
-        let end = say(&site, &edge, demo, id, numbers).await;
+        let end = send_messages(&harness, &edge, demo, id, numbers).await;
         until_trimmed(&store, wide, Slot(end.0 - 1)).await;
     }
-    assert_eq!(trimmed(&store, local).await, Slot(0), "two followers and a note lack all of it");
+    assert_eq!(
+        trimmed(&store, local).await,
+        Slot(0),
+        "two followers and a pending note still need the whole log"
+    );
 
-    // The followers come, in region 3 first; the note waits for region 2.
-    site.add(&three);
-    site.add(&two);
-    until_in(&site.edge(&node("r2/edge/1")), tenant, &far, held, true).await;
+    // Start the followers, region 3 first. The note waits for region 2.
+    harness.add(&three);
+    harness.add(&two);
+    until_in(&harness.edge(&node("r2/edge/1")), tenant, &far, held, true).await;
     until_trimmed(&store, local, Slot(held_end.0 - 1)).await;
     let followed = || {
-        let followers = site.cores[&three].core.status().followers;
+        let followers = harness.cores[&three].core.status().followers;
         followers
             .into_iter()
             .find(|follower| follower.shard == local && follower.next >= held_end.0)
     };
-    eventually("the follower to have everything", followed).await;
-    let there = site.store(three.region).messages(held, 1, 100).await.unwrap();
+    eventually("the follower to catch up", followed).await;
+    let there = harness.store(three.region).messages(held, 1, 100).await.unwrap();
     assert_eq!(there.len(), 20);
 }

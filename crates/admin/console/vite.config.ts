@@ -7,11 +7,11 @@ export default defineConfig({
   oxc: { jsx: { runtime: "automatic", importSource: "preact" } },
   server: { host: "127.0.0.1", proxy: admin ? { "/v1": admin } : {} },
   build: {
-    // The first versions with `light-dark()`.
+    // The first browser versions that support `light-dark()`.
     target: ["chrome123", "firefox125", "safari17.5"],
     assetsInlineLimit: 0,
     modulePreload: false,
-    // No hashes: the node puts one digest into the path.
+    // File names need no content hashes, because the node adds a digest to the path.
     rolldownOptions: {
       output: { entryFileNames: "assets/[name].js", assetFileNames: "assets/[name][extname]" },
     },

@@ -1,4 +1,5 @@
-//! Who may use the admin endpoint: the secret for orders, and the `Host` for looking.
+//! Access control for the admin listener: a bearer token for admin commands, and a `Host` check for
+//! read-only routes.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,11 +12,12 @@ use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
 use sha2::{Digest, Sha256};
 
-/// Where a request comes from, for audit lines.
+/// The client's IP address, for the audit log.
 #[derive(Clone, Copy)]
 pub(crate) struct Caller(pub(crate) IpAddr);
 
-/// Lets only requests through that show the secret; without a secret, none.
+/// Requires `secret` as the bearer token on all `routes`. Rejects every request if `secret` is
+/// `None`.
 pub(crate) fn with_secret<S>(routes: Router<S>, secret: Option<&str>) -> Router<S>
 where
     S: Clone + Send + Sync + 'static,
@@ -24,23 +26,24 @@ where
     routes.route_layer(middleware::from_fn(move |request, next| admit(token, request, next)))
 }
 
-/// Compares digests, so that the time it takes tells nothing of the token.
+/// Checks the bearer token. Compares digests, so that timing reveals nothing about the token.
 async fn admit(
     token: Option<sha2::digest::Output<Sha256>>,
     request: Request,
     next: Next,
 ) -> Response {
     let Some(token) = token else {
-        let cure = "this node takes no orders here: name a file with a secret in [admin] token_file and restart it, or \
-                    use signals";
-        return problem(StatusCode::FORBIDDEN, cure);
+        let hint = "admin commands are disabled on this node: set [admin] token_file and restart it, \
+         or use signals";
+        return problem(StatusCode::FORBIDDEN, hint);
     };
     let shown = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     match shown.and_then(|shown| shown.strip_prefix("Bearer ")) {
         Some(shown) if Sha256::digest(shown) == token => next.run(request).await,
         _ => problem(
             StatusCode::UNAUTHORIZED,
-            "show the secret of [admin] token_file as Authorization: Bearer",
+            "missing or invalid token: send the secret from [admin] token_file as \
+             Authorization: Bearer",
         ),
     }
 }
@@ -49,8 +52,9 @@ pub(crate) fn problem(status: StatusCode, message: &str) -> Response {
     (status, Json(serde_json::json!({ "message": message }))).into_response()
 }
 
-/// Refuses requests under a foreign name. A web page can point its own name at this listener (DNS
-/// rebinding), but its requests still bear that name. An IP address cannot be rebound.
+/// Rejects requests with an unknown `Host`, to prevent DNS rebinding. A web page can point its own
+/// domain at this listener, but its requests still carry that domain. IP addresses cannot be
+/// rebound and are always allowed.
 pub(super) fn with_hosts(routes: Router, hosts: Vec<String>) -> Router {
     let hosts: Arc<[String]> = hosts.into();
     routes.route_layer(middleware::from_fn(move |request: Request, next: Next| {
@@ -60,8 +64,8 @@ pub(super) fn with_hosts(routes: Router, hosts: Vec<String>) -> Router {
             if is_own {
                 return next.run(request).await;
             }
-            let cure = "unknown Host: use this node's address, or add the name to [admin] hosts";
-            problem(StatusCode::FORBIDDEN, cure)
+            let hint = "unknown Host: use this node's address, or add the name to [admin] hosts";
+            problem(StatusCode::FORBIDDEN, hint)
         }
     }))
 }
@@ -79,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_answers_to_addresses_and_to_its_own_names() {
+    fn ip_addresses_and_configured_host_names_are_allowed() {
         let hosts = ["core-1.internal".to_owned()];
         for own in ["10.0.0.7:9400", "[::1]:9400", "localhost", "Core-1.internal:80"] {
             assert!(is_own(own, &hosts), "{own}");

@@ -117,7 +117,7 @@ impl CommandRoutes {
     fn region(&self, name: &str) -> Result<RegionId, Problem> {
         self.world.region_by_name(name).map(|region| region.id).ok_or_else(|| {
             let known: Vec<_> = self.world.regions.iter().map(|region| &*region.name).collect();
-            let message = format!("no region {name:?}; there are: {}", known.join(", "));
+            let message = format!("no region {name:?}; known regions: {}", known.join(", "));
             Problem(self.unknown_region, message)
         })
     }

@@ -1,19 +1,22 @@
-//! The SRE console: the whole mesh as one admin listener sees it, and orders to it.
+//! The SRE console: a view of the whole mesh from one admin listener, and an interface for admin
+//! commands.
 //!
-//! Every node records what happens to it. A console collects the records only while somebody looks.
+//! Every node records its own events and samples. A console collects these records only while it
+//! has viewers.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`meters`], [`histogram`] | the few metrics that the console shows, counted for each node |
+//! | [`meters`], [`histogram`] | per-node copies of the metrics that the console shows |
 //! | [`recorder`], [`changes`], [`ring`] | a node's own samples and events |
-//! | [`report`] | what a node tells a console, and how much of it is believed |
-//! | [`deployment`] | how nodes are reached: over the mesh, or in this process |
-//! | [`collector`], [`history`] | the reports of all nodes, merged |
-//! | [`view`] | the mesh as `/v1/mesh` shows it |
-//! | [`request`], [`plan`] | what an operator asks, and what it would do |
-//! | [`service`], [`routes`], [`stream`] | the console, over HTTP |
+//! | [`report`] | the report that a node sends to a console, and its validation |
+//! | [`deployment`] | access to nodes, over the mesh or within this process |
+//! | [`collector`], [`history`] | the merged reports of all nodes |
+//! | [`view`] | the body of `/v1/mesh` |
+//! | [`request`], [`plan`] | admin command requests and their dry runs |
+//! | [`service`], [`routes`], [`stream`] | the console's HTTP interface |
 //!
-//! Nothing is decided by a report, and no order travels between nodes.
+//! Reports are only displayed and never drive a decision. Admin commands are never forwarded
+//! between nodes.
 
 mod changes;
 mod collector;

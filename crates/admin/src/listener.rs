@@ -1,7 +1,8 @@
-//! The admin endpoint: `/healthz` says that the process answers, `/readyz` whether it should get
-//! work and why not, `/status` how it stands, `/metrics` what it counts (Prometheus text); and what
-//! operators may ask of it ([`operator`]), and the [`console`]. It stands on a port of its own, for
-//! operators only.
+//! The admin listener, a separate port for operators only.
+//!
+//! `/healthz` reports that the process is responsive, `/readyz` whether it should receive work and
+//! why not, `/status` its detailed state, and `/metrics` its metrics in the Prometheus text format.
+//! The listener also serves admin commands ([`operator`]) and the [`console`].
 
 use std::io;
 use std::net::SocketAddr;
@@ -24,45 +25,45 @@ use crate::console::{self, Console};
 use crate::operator::{self, NodeControl};
 use crate::telemetry;
 
-/// How often the samples of histograms are folded into their buckets when nobody scrapes.
+/// Interval at which histogram samples are folded into their buckets, so that they do not
+/// accumulate without scrapes.
 const UPKEEP: Duration = Duration::from_secs(5);
-/// Pause after an accept that failed for want of something, such as file descriptors.
+/// Delay after a failed accept, for example when file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 
-/// Whether a node should get work.
+/// Whether a node should receive work.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Readiness {
-    /// It should.
     pub ready: bool,
-    /// Why not; may hold remarks when it should.
+    /// The reasons why the node is not ready. A ready node may list warnings here.
     pub reasons: Vec<String>,
 }
 
 impl Readiness {
-    /// Ready if there is no reason against it.
+    /// Returns a readiness that is ready only if `reasons` is empty.
     #[must_use]
     pub fn unless(reasons: Vec<String>) -> Self {
         Self { ready: reasons.is_empty(), reasons }
     }
 }
 
-/// What an admin endpoint needs.
+/// Options for [`Admin::start`].
 pub struct AdminOptions {
-    /// Where it listens.
     pub listener: net::Listener,
-    /// Asked anew for each request to `/readyz`; must not block.
+    /// Called for each request to `/readyz`. Must not block.
     pub readiness: Arc<dyn Fn() -> Readiness + Send + Sync>,
-    /// The same for `/status`.
+    /// Called for each request to `/status`. Must not block.
     pub status: Arc<dyn Fn() -> serde_json::Value + Send + Sync>,
-    /// What it may be asked to do; none: nothing.
+    /// Enables the routes for admin commands, drain and reload.
     pub steering: Option<NodeControl>,
-    /// The view of the whole mesh, if it has one.
+    /// Enables the console.
     pub console: Option<Arc<Console>>,
-    /// Names under which `/status` and the console answer, beside addresses and `localhost`.
+    /// Host names allowed for `/status` and the console, in addition to IP addresses and
+    /// `localhost`.
     pub hosts: Vec<String>,
 }
 
-/// A running admin endpoint. Dropped, it runs on until its runtime ends.
+/// A running admin listener. If dropped, it keeps running until its runtime shuts down.
 #[derive(Debug)]
 pub struct Admin {
     addr: SocketAddr,
@@ -70,10 +71,10 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Starts to serve, in tasks of the current runtime.
+    /// Starts serving on the current runtime.
     ///
     /// # Errors
-    /// When the listener is broken.
+    /// Fails if the listener's local address cannot be read.
     pub fn start(options: AdminOptions) -> io::Result<Self> {
         let addr = options.listener.local_addr()?;
         let tasks = Tasks::new("admin");
@@ -83,31 +84,32 @@ impl Admin {
         Ok(Self { addr, tasks })
     }
 
-    /// Where it listens.
+    /// Returns the listen address.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// Takes no more requests and waits for those under way until the deadline.
+    /// Stops accepting requests and waits up to `deadline` for those in flight.
     pub async fn stop(&self, deadline: Duration) -> Stopped {
         self.tasks.stop(deadline).await
     }
 }
 
-/// Serves a router on a listener of `net` until told to stop, then finishes the requests under way.
-/// For endpoints that operators and tools of the same machine use; what faces users is the edge's.
+/// Serves `router` until `stop` is cancelled, then finishes the requests in flight. Intended for
+/// operators and local tools; the edge has its own server for client traffic.
 pub async fn serve(listener: net::Listener, router: Router, stop: CancellationToken) {
     let service = router.into_make_service_with_connect_info::<Caller>();
     let served = axum::serve(AxumListener(listener), service)
         .with_graceful_shutdown(stop.cancelled_owned())
         .await;
     if let Err(error) = served {
-        tracing::error!(%error, "endpoint ended");
+        tracing::error!(%error, "admin listener failed");
     }
 }
 
-/// A panic in a task of the endpoint itself counts too.
+/// Wraps `readiness` so that a panic in one of the listener's own tasks also makes the node
+/// unready.
 fn with_panics(
     readiness: Arc<dyn Fn() -> Readiness + Send + Sync>,
     tasks: &Tasks,
@@ -123,7 +125,8 @@ fn with_panics(
     })
 }
 
-/// Probes and scrapes come under any name, and so may the orders of [`operator`], which show a secret.
+/// Builds the router. Health probes and `/metrics` accept any `Host`, and so do the [`operator`]
+/// routes, which require a token.
 fn router(options: &AdminOptions, tasks: &Tasks) -> Router {
     let handle = telemetry::metrics();
     let readiness = with_panics(Arc::clone(&options.readiness), tasks);

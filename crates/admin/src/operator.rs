@@ -1,6 +1,6 @@
-//! What operators may ask of a node beside looking at it: to drain, to take work again, to read its
-//! files again, to move a conversation, to fail a region over and back, to end sessions. Only with the token that
-//! the node was started with; a node without one refuses.
+//! The authenticated routes of a node: drain, undrain, reload, conversation moves, failover,
+//! failback and ending sessions. They require the token that the node was started with. A node
+//! without a token rejects them all.
 
 use std::sync::Arc;
 
@@ -16,46 +16,47 @@ use topology::World;
 use crate::access::{self, Caller, problem};
 use crate::command::{CommandHandler, CommandRoutes};
 
-/// What a node does when it is asked.
+/// The lifecycle operations of a node.
 pub trait Operator: CommandHandler {
-    /// Gives away what it has and takes nothing new. Returns at once; `/status` tells how far it
-    /// is. Again: nothing new.
+    /// Starts handing over the node's work and stops accepting new work. Returns immediately;
+    /// `/status` reports the progress. Idempotent.
     ///
     /// # Errors
-    /// Why it cannot now. Nothing has changed.
+    /// Returns the reason if the node cannot drain in its current state. Nothing has changed in
+    /// that case.
     fn drain(&self) -> Result<(), String>;
 
-    /// Takes work again.
+    /// Resumes accepting work.
     ///
     /// # Errors
-    /// As [`Operator::drain`].
+    /// Same as [`Operator::drain`].
     fn undrain(&self) -> Result<(), String>;
 
-    /// Reads its files again. May block for as long as reading a few files takes.
+    /// Reloads the node's files. May block while it reads them.
     fn reload(&self) -> ReloadOutcome;
 }
 
-/// What came of a reload. What is refused stays as it was.
+/// The result of a reload. Rejected parts keep their previous configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ReloadOutcome {
-    /// What holds from now on.
+    /// Descriptions of the parts that were applied.
     pub taken: Vec<String>,
-    /// What does not, each with the reason and the cure.
+    /// The parts that were rejected, each with the reason and a hint.
     pub refused: Vec<String>,
 }
 
-/// Who may ask, and of whom.
+/// The target and the credentials of a node's authenticated routes.
 #[derive(Clone)]
 pub struct NodeControl {
-    /// The node.
+    /// The node that executes the commands.
     pub operator: Arc<dyn Operator>,
     /// Resolves region names.
     pub world: Arc<World>,
-    /// What a Bearer must show; none: nobody may.
+    /// The required bearer token. If `None`, all requests are rejected.
     pub token: Option<String>,
 }
 
-/// The routes.
+/// Builds the authenticated routes.
 pub(super) fn router(steering: NodeControl) -> Router {
     let NodeControl { operator, world, token } = steering;
     let commands =

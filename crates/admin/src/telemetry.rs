@@ -1,4 +1,4 @@
-//! Logs and metrics, set up once per process, whoever asks first.
+//! Logging and metrics, initialized once per process by the first caller.
 
 mod help;
 
@@ -11,36 +11,38 @@ use tracing_subscriber::EnvFilter;
 
 use crate::console::meters::MirrorRecorder;
 
-/// The variable that filters logs, such as `info,hearth_mesh=debug`.
+/// The environment variable that holds the log filter, such as `info,hearth_mesh=debug`.
 pub const FILTER_VARIABLE: &str = "HEARTH_LOG";
 
-/// Upper bounds of the buckets of every metric called `..._seconds`: from a local disk to a
-/// takeover.
+/// Upper bucket bounds for every metric whose name ends in `_seconds`. They range from a local disk
+/// write to a takeover.
 const SECONDS: [f64; 16] = [
     0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.15, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
     30.0,
 ];
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// What strangers send in handshakes is no line of the log, unless somebody asks for it.
+/// Keeps handshake data from unauthenticated clients out of the log, unless the filter enables it
+/// explicitly.
 const QUIET: &str = "rustls=off";
 
-/// Orders of operators are logged whatever the level.
+/// Admin commands are logged regardless of the log level.
 const AUDIT: &str = "audit=info";
 
-/// Sends logs to stderr. `default_filter` holds when [`FILTER_VARIABLE`] is not set; a part of
-/// either that is not a filter is left out, and said so. The first call of a process counts,
-/// further ones do nothing; returns whether this was it.
+/// Initializes logging to stderr. `default_filter` applies if [`FILTER_VARIABLE`] is not set.
+/// Invalid filter directives are reported and ignored.
+///
+/// Only the first call in a process has an effect. Returns whether this call was the first.
 pub fn init(format: LogFormat, default_filter: &str) -> bool {
     let wanted = std::env::var(FILTER_VARIABLE).unwrap_or_else(|_| default_filter.to_owned());
     let filter = EnvFilter::builder().parse_lossy(format!("{QUIET},{AUDIT},{wanted}"));
@@ -54,18 +56,18 @@ pub fn init(format: LogFormat, default_filter: &str) -> bool {
     installed.is_ok()
 }
 
-/// The metrics of this process. The first call starts the recording; before it, metrics are
-/// dropped.
+/// Returns the handle to this process's metrics. The first call installs the recorder; metrics
+/// emitted before it are dropped.
 pub fn metrics() -> &'static PrometheusHandle {
     static HANDLE: OnceLock<PrometheusHandle> = OnceLock::new();
     HANDLE.get_or_init(|| {
         let recorder = PrometheusBuilder::new()
             .set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &SECONDS)
-            .expect("there are buckets")
+            .expect("the bucket list is not empty")
             .build_recorder();
         let handle = recorder.handle();
         if metrics::set_global_recorder(MirrorRecorder(recorder)).is_err() {
-            tracing::warn!("metrics go to another recorder; this one stays empty");
+            tracing::warn!("another metrics recorder is already installed, /metrics will be empty");
         }
         help::describe();
         handle

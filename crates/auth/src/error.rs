@@ -1,67 +1,69 @@
-//! Why a token or a key is refused. No message quotes the content of a token.
+//! Errors for rejected tokens and unusable keys. No message includes the content of a token.
 
 use std::path::PathBuf;
 
 use wire::ErrorCode;
 
-/// Why a token is refused. Nothing has changed anywhere.
+/// The reason why a token was rejected. No state has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthError {
     /// The request has no token.
     #[error("no token")]
     Missing,
-    /// Longer than [`crate::TOKEN_BYTES`].
+    /// The token is longer than [`crate::TOKEN_BYTES`].
     #[error("token too long")]
     TooLong,
-    /// Not three parts of base64 JSON, or a header that asks for what we do not do.
+    /// The token is not a well-formed JWT, or its header requires an unsupported feature.
     #[error("not a token")]
     Malformed,
-    /// The `typ` is not one of this kind of token.
-    #[error("token of another type")]
+    /// The `typ` header does not match this kind of token.
+    #[error("wrong token type")]
     Type,
-    /// The issuer is unknown, or the claims select no single one of its tenants.
-    #[error("issuer not known, or the claims fit no single tenant of it")]
+    /// The issuer is unknown, or the claims do not select exactly one of its tenants.
+    #[error("unknown issuer, or the claims do not match exactly one of its tenants")]
     Issuer,
-    /// The `kid` names no key of the issuer, or there is none and the issuer has several keys.
-    #[error("key not known")]
+    /// The issuer has no key with this `kid`, or the token has no `kid` and the issuer has several
+    /// keys.
+    #[error("unknown signing key")]
     Key,
-    /// The keys of the issuer have not been fetched. The token may be good.
+    /// The issuer's keys have not been fetched. The token may be valid.
     #[error("the keys of the identity provider cannot be fetched; try again")]
     KeysUnavailable,
-    /// Well signed, but an ID token or the like.
-    #[error("not an access token; an ID token grants nothing")]
+    /// The signature is valid, but the token is not an access token. It may be an ID token, for
+    /// example.
+    #[error("not an access token; ID tokens are not accepted")]
     NoAccessToken,
-    /// The `alg` is not that of the key.
-    #[error("algorithm is not the key's")]
+    /// The `alg` header does not match the key's algorithm.
+    #[error("algorithm does not match the key")]
     Algorithm,
     /// The signature does not match the key.
-    #[error("wrong signature")]
+    #[error("invalid signature")]
     Signature,
-    /// Well signed, but this claim is missing or malformed.
-    #[error("claim {0} is missing or wrong")]
+    /// The signature is valid, but this claim is missing or malformed.
+    #[error("claim {0} is missing or invalid")]
     Claim(&'static str),
-    /// Well signed, but `iat` or `nbf` lies in the future.
+    /// The signature is valid, but `iat` or `nbf` is in the future.
     #[error("token is not valid yet")]
-    NotYet,
-    /// Well signed, but expired.
+    NotYetValid,
+    /// The signature is valid, but the token has expired.
     #[error("token expired")]
     Expired,
-    /// The operating system gives no random bytes.
-    #[error("no random bytes to be had")]
+    /// The operating system failed to provide random bytes.
+    #[error("failed to generate random bytes")]
     Random,
-    /// Well signed, but for a tenant that this mesh does not serve.
+    /// The signature is valid, but this mesh does not serve the tenant.
     #[error("tenant not served here")]
     Tenant,
-    /// A good stream token where only an identity token will do.
-    #[error("a stream token opens a stream and nothing else")]
+    /// A valid stream token was used where an identity token is required.
+    #[error("a stream token can only be used to open a stream")]
     StreamOnly,
-    /// Another device than the token names.
+    /// The token is bound to a different device.
     #[error("token is bound to another device")]
     Device,
 }
 
 impl AuthError {
-    /// The stable code for clients.
+    /// Returns the stable error code that is sent to clients.
     #[must_use]
     pub fn code(self) -> ErrorCode {
         match self {
@@ -75,7 +77,7 @@ impl AuthError {
             | Self::Algorithm
             | Self::Signature
             | Self::Claim(_)
-            | Self::NotYet => ErrorCode::Unauthenticated,
+            | Self::NotYetValid => ErrorCode::Unauthenticated,
             Self::Expired => ErrorCode::TokenExpired,
             Self::KeysUnavailable => ErrorCode::Overloaded,
             Self::Random => ErrorCode::Internal,
@@ -90,28 +92,30 @@ impl From<AuthError> for ErrorCode {
     }
 }
 
-/// Why keys cannot be used.
+/// An error in loading or configuring keys.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    /// The file cannot be read or written. A key that was being created does not exist.
+    /// The file cannot be read or written. If a key was being created, it does not exist.
     #[error("{}: {source}", path.display())]
     Io { path: PathBuf, source: std::io::Error },
-    /// Others may read a signing key.
-    #[error("{}: others may read this key; run chmod 600 on it, or delete it to get a new one", .0.display())]
+    /// A signing key is readable by other users.
+    #[error("{}: this key is readable by other users; run chmod 600 on it, or delete it to generate \
+     a new one", .0.display())]
     Exposed(PathBuf),
-    /// Not an Ed25519 key in PKCS #8 PEM.
+    /// The file is not an Ed25519 key in PKCS #8 PEM format.
     #[error("{}: not an Ed25519 private key in PKCS #8 PEM", .0.display())]
     NotAKey(PathBuf),
-    /// The machine has no randomness to make a key of.
-    #[error("no randomness: {0}")]
+    /// The operating system failed to provide random bytes for a new key.
+    #[error("failed to generate random bytes: {0}")]
     Random(getrandom::Error),
-    /// A key set that cannot be used.
+    /// A key set is unusable.
     #[error("key set: {0}")]
     Jwks(String),
-    /// A provider whose keys cannot be found safely.
+    /// A provider's keys cannot be discovered securely.
     #[error("discovery: {0}")]
     Discovery(String),
-    /// An issuer that stands for the mesh itself, or twice with the same required claims.
-    #[error("issuer {0:?}: reserved, or given twice for the same tokens")]
+    /// An issuer is reserved for the mesh itself, or is configured twice with the same required
+    /// claims.
+    #[error("issuer {0:?} is reserved, or is configured twice for the same tokens")]
     Issuer(String),
 }

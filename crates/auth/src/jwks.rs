@@ -1,5 +1,5 @@
-//! The public keys of an identity provider (RFC 7517), each with the one algorithm that it may be
-//! used with.
+//! JSON Web Key Sets (RFC 7517): the public keys of an identity provider, each pinned to a single
+//! algorithm.
 
 use data_encoding::BASE64URL_NOPAD;
 use ed25519_dalek::VerifyingKey;
@@ -10,20 +10,19 @@ use sha2::{Digest, Sha256};
 use crate::error::KeyError;
 use crate::keys::PublicKey;
 
-/// Signing keys of one set.
+/// Maximum number of signing keys in a set.
 const KEYS_MAX: usize = 32;
 
-/// A set of keys that sign the tokens of one issuer.
+/// The keys that verify the tokens of one issuer.
 #[derive(Clone, Debug)]
 pub struct Jwks(Vec<Key>);
 
-/// A key and the algorithm that is pinned to it.
+/// A public key and the algorithm that it is pinned to.
 #[derive(Clone, Debug)]
 pub(crate) struct Key {
     kid: Option<String>,
     pub(crate) algorithm: Algorithm,
     pub(crate) key: DecodingKey,
-    /// Of its public half.
     pub(crate) fingerprint: Fingerprint,
 }
 
@@ -36,7 +35,7 @@ struct RawSet {
 }
 
 #[derive(Deserialize)]
-struct Raw {
+struct RawKey {
     kty: String,
     kid: Option<String>,
     alg: Option<String>,
@@ -51,27 +50,28 @@ struct Raw {
 }
 
 impl Jwks {
-    /// Reads a key set. Leaves out keys for other purposes or algorithms than ours (EdDSA, ES256,
-    /// RS256), symmetric ones too: a provider may publish them.
+    /// Parses a key set. Ignores keys that are not for signing and keys for algorithms other than
+    /// EdDSA, ES256 and RS256, including symmetric keys, because a provider may publish those too.
     ///
     /// # Errors
-    /// When it is not a key set, holds a private key, a malformed or weak key, two keys of one
-    /// `kid`, or no key that we can use.
+    /// Fails if the JSON is not a key set, or if the set contains a private, malformed or weak key,
+    /// a duplicate `kid`, or no usable key.
     pub fn parse(json: &str) -> Result<Self, KeyError> {
         let (keys, mut skipped) = Self::parse_published(json)?;
         if !skipped.is_empty() {
             return Err(skipped.swap_remove(0));
         }
         if keys.is_empty() {
-            return Err(KeyError::Jwks("holds no EdDSA, ES256 or RS256 signing key".into()));
+            return Err(KeyError::Jwks("contains no EdDSA, ES256 or RS256 signing key".into()));
         }
         Ok(keys)
     }
 
-    /// Reads a set that no operator can mend: it skips each bad key, and says why.
+    /// Parses a key set fetched from a provider. The operator cannot fix such a set, so invalid
+    /// keys are skipped and their errors are returned with the valid keys.
     ///
     /// # Errors
-    /// When it is not a key set.
+    /// Fails if the JSON is not a key set.
     pub fn parse_published(json: &str) -> Result<(Self, Vec<KeyError>), KeyError> {
         let raw: RawSet = serde_json::from_str(json)
             .map_err(|error| KeyError::Jwks(format!("not JWKS: {error}")))?;
@@ -85,28 +85,28 @@ impl Jwks {
     }
 
     fn add(&mut self, raw: serde_json::Value) -> Result<(), &'static str> {
-        let raw: Raw = serde_json::from_value(raw).map_err(|_| "not JWKS")?;
+        let raw: RawKey = serde_json::from_value(raw).map_err(|_| "not JWKS")?;
         if raw.d.is_some() {
             return Err("is a private key; publish only the public half");
         }
         let Some((algorithm, key, fingerprint)) = usable(&raw)? else { return Ok(()) };
         if self.0.iter().any(|earlier| earlier.kid == raw.kid) {
-            return Err("has the kid of an earlier one");
+            return Err("has the same kid as an earlier key");
         }
         if self.0.len() == KEYS_MAX {
-            return Err("is one too many");
+            return Err("exceeds the maximum number of keys");
         }
         self.0.push(Key { kid: raw.kid, algorithm, key, fingerprint });
         Ok(())
     }
 
-    /// Whether no key is of use.
+    /// Returns whether the set has no usable key.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// One Ed25519 key of the mesh itself.
+    /// Creates a set from one of the mesh's own Ed25519 keys.
     pub(crate) fn single(public: PublicKey) -> Self {
         let key = DecodingKey::from_ed_der(&public.0);
         let fingerprint = Sha256::digest(public.0).into();
@@ -114,12 +114,13 @@ impl Jwks {
         Self(vec![Key { kid, algorithm: Algorithm::EdDSA, key, fingerprint }])
     }
 
-    /// All keys of the set.
+    /// Returns the fingerprints of all keys in the set.
     pub(crate) fn fingerprints(&self) -> impl Iterator<Item = &Fingerprint> {
         self.0.iter().map(|key| &key.fingerprint)
     }
 
-    /// The key that a token names; if it names none, the only key there is.
+    /// Returns the key with this `kid`. Without a `kid`, returns a key only if the set has exactly
+    /// one.
     pub(crate) fn find(&self, kid: Option<&str>) -> Option<&Key> {
         match (kid, self.0.as_slice()) {
             (Some(kid), keys) => keys.iter().find(|key| key.kid.as_deref() == Some(kid)),
@@ -129,8 +130,8 @@ impl Jwks {
     }
 }
 
-/// None for a key with another purpose.
-fn usable(raw: &Raw) -> Result<Option<(Algorithm, DecodingKey, Fingerprint)>, &'static str> {
+/// Decodes a key. Returns `None` if it is for another purpose or an unsupported algorithm.
+fn usable(raw: &RawKey) -> Result<Option<(Algorithm, DecodingKey, Fingerprint)>, &'static str> {
     if raw.usage.as_deref().is_some_and(|usage| usage != "sig") {
         return Ok(None);
     }
@@ -160,39 +161,40 @@ fn usable(raw: &Raw) -> Result<Option<(Algorithm, DecodingKey, Fingerprint)>, &'
     Ok(Some((algorithm, key, Sha256::digest(public).into())))
 }
 
-/// `jsonwebtoken` slices the first 32 bytes of such a key unchecked: the length must be right here.
-fn ed25519(raw: &Raw) -> Result<(DecodingKey, Vec<u8>), &'static str> {
+/// Decodes an Ed25519 key. The length must be checked here, because `jsonwebtoken` slices the first
+/// 32 bytes without checking it.
+fn ed25519(raw: &RawKey) -> Result<(DecodingKey, Vec<u8>), &'static str> {
     let x: [u8; 32] = bytes(&raw.x)?.try_into().map_err(|_| "x is not 32 bytes")?;
-    let key = VerifyingKey::from_bytes(&x).map_err(|_| "x is not a point")?;
+    let key = VerifyingKey::from_bytes(&x).map_err(|_| "x is not a point on the curve")?;
     if key.is_weak() {
         return Err("is a weak key");
     }
     Ok((DecodingKey::from_ed_der(&x), x.to_vec()))
 }
 
-fn p256(raw: &Raw) -> Result<(DecodingKey, Vec<u8>), &'static str> {
+fn p256(raw: &RawKey) -> Result<(DecodingKey, Vec<u8>), &'static str> {
     let (x, y) = (bytes(&raw.x)?, bytes(&raw.y)?);
     if x.len() != 32 || y.len() != 32 {
         return Err("x and y are not 32 bytes each");
     }
     let point = [&[4][..], &x, &y].concat();
     let key = DecodingKey::from_ec_der(&point);
-    // Fails before it looks at the signature if the point is not on the curve.
+    // If the point is not on the curve, this fails before the signature is examined.
     jsonwebtoken::crypto::verify("", b"", &key, Algorithm::ES256)
-        .map_err(|_| "x and y are not a point of P-256")?;
+        .map_err(|_| "x and y are not a point on P-256")?;
     Ok((key, point))
 }
 
-/// 2048 to 4096 bits, an odd exponent from 3 to 2^32: what the `rsa` crate verifies, without the
-/// weak end of it.
-fn rsa(raw: &Raw) -> Result<(DecodingKey, Vec<u8>), &'static str> {
+/// Decodes an RSA key with a modulus of 2048 to 4096 bits and an odd exponent from 3 to 2^32. This
+/// is the range that the `rsa` crate supports, minus the weak keys.
+fn rsa(raw: &RawKey) -> Result<(DecodingKey, Vec<u8>), &'static str> {
     let (n, e) = (bytes(&raw.n)?, bytes(&raw.e)?);
     let bits = match n.iter().position(|byte| *byte != 0) {
         Some(zeros) => (n.len() - zeros) * 8 - n[zeros].leading_zeros() as usize,
         None => 0,
     };
     if !(2048..=4096).contains(&bits) {
-        return Err("n is not of 2048 to 4096 bits");
+        return Err("n is not 2048 to 4096 bits long");
     }
     if e.len() > 4 || e.last().is_none_or(|last| last % 2 == 0) || e.as_slice() == [1] {
         return Err("e is not an odd number from 3 to 2^32");
@@ -201,10 +203,10 @@ fn rsa(raw: &Raw) -> Result<(DecodingKey, Vec<u8>), &'static str> {
 }
 
 fn bytes(field: &Option<String>) -> Result<Vec<u8>, &'static str> {
-    let text = field.as_deref().ok_or("lacks a part")?;
+    let text = field.as_deref().ok_or("is missing a required parameter")?;
     BASE64URL_NOPAD
         .decode(text.trim_end_matches('=').as_bytes())
-        .map_err(|_| "a part is not base64url")
+        .map_err(|_| "a parameter is not base64url")
 }
 
 #[cfg(test)]

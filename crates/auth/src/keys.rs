@@ -1,4 +1,4 @@
-//! The mesh's own signing keys: one file each, Ed25519, readable by their owner only.
+//! The mesh's own Ed25519 signing keys. Each is stored in a file that only its owner can read.
 
 use std::fs;
 use std::io;
@@ -19,21 +19,21 @@ use crate::{AUDIENCE, DEV_ISSUER, private};
 const DEV_FILE: &str = "dev.pem";
 const STREAM_FILE: &str = "stream.pem";
 
-/// The signing keys of a local mesh, in one folder.
+/// The signing keys of a local mesh, stored in one directory.
 #[derive(Clone, Debug)]
 pub struct Keys {
-    /// Signs identity tokens of any tenant.
+    /// Signs identity tokens for any tenant.
     pub dev: DevIssuer,
     /// Signs stream tokens.
     pub stream: StreamKey,
 }
 
 impl Keys {
-    /// Loads the keys from a folder. Creates the folder (0700) and missing keys (0600). Two
-    /// processes that do so at once end with the same keys.
+    /// Loads the keys from a directory, creating the directory (mode 0700) and any missing keys
+    /// (mode 0600). Processes that call this concurrently get the same keys.
     ///
     /// # Errors
-    /// When a file cannot be read, written or parsed, or others may read it.
+    /// Fails if a file cannot be read, written or parsed, or is readable by other users.
     pub fn load_or_create(folder: &Path) -> Result<Self, KeyError> {
         Ok(Self {
             dev: DevIssuer::load_or_create(folder)?,
@@ -42,40 +42,41 @@ impl Keys {
     }
 }
 
-/// The public half of an Ed25519 key.
+/// An Ed25519 public key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PublicKey(pub [u8; 32]);
 
 impl PublicKey {
-    /// The `kid` of tokens signed with it: a hash of its bytes.
+    /// Returns the `kid` of tokens signed with this key, which is a hash of the public key.
     #[must_use]
     pub fn kid(&self) -> String {
         HEXLOWER.encode(&Sha256::digest(self.0)[..8])
     }
 }
 
-/// Signs identity tokens on a local mesh: valid for every tenant there, and nowhere else.
+/// Signs identity tokens for development. They are valid for every tenant of the local mesh, and on
+/// no other mesh.
 #[derive(Clone, Debug)]
 pub struct DevIssuer(Signer);
 
 impl DevIssuer {
-    /// Loads it from a folder, as [`Keys::load_or_create`].
+    /// Loads or creates the key like [`Keys::load_or_create`].
     ///
     /// # Errors
-    /// As [`Keys::load_or_create`].
+    /// See [`Keys::load_or_create`].
     pub fn load_or_create(folder: &Path) -> Result<Self, KeyError> {
         Signer::load_or_create(&folder.join(DEV_FILE)).map(Self)
     }
 
-    /// Loads it from a folder; never creates a key.
+    /// Loads an existing key from a directory.
     ///
     /// # Errors
-    /// When there is none, it cannot be read or parsed, or others may read it.
+    /// Fails if the key is missing, cannot be read or parsed, or is readable by other users.
     pub fn load(folder: &Path) -> Result<Self, KeyError> {
         Signer::load(&folder.join(DEV_FILE)).map(Self)
     }
 
-    /// A key from 32 random bytes, stored nowhere.
+    /// Derives an in-memory key from 32 random bytes.
     #[must_use]
     pub fn from_seed(seed: [u8; 32]) -> Self {
         Self(Signer::from_seed(seed))
@@ -86,7 +87,7 @@ impl DevIssuer {
         self.0.public
     }
 
-    /// An identity token, valid from `now_ms` for `ttl_s` seconds.
+    /// Issues an identity token that is valid for `ttl_s` seconds from `now_ms`.
     #[must_use]
     pub fn issue(
         &self,
@@ -99,7 +100,7 @@ impl DevIssuer {
         self.issue_with_roles(tenant, user, device, &[], ttl_s, now_ms)
     }
 
-    /// As [`DevIssuer::issue`], for a user with these roles in the tenant.
+    /// Like [`DevIssuer::issue`], but grants the user these tenant roles.
     #[must_use]
     pub fn issue_with_roles(
         &self,
@@ -132,29 +133,29 @@ impl DevIssuer {
     }
 }
 
-/// Signs stream tokens and bot tokens; the same key in every edge of a mesh.
+/// Signs stream tokens and bot tokens. All edges of a mesh share the same key.
 #[derive(Clone, Debug)]
 pub struct StreamKey(Signer);
 
 impl StreamKey {
-    /// Loads it from a folder, as [`Keys::load_or_create`].
+    /// Loads or creates the key like [`Keys::load_or_create`].
     ///
     /// # Errors
-    /// As [`Keys::load_or_create`].
+    /// See [`Keys::load_or_create`].
     pub fn load_or_create(folder: &Path) -> Result<Self, KeyError> {
         Signer::load_or_create(&folder.join(STREAM_FILE)).map(Self)
     }
 
-    /// Loads it from a folder; never creates a key: edges with keys of their own would refuse each
-    /// other's tokens.
+    /// Loads an existing key from a directory. Never creates one, because edges with different keys
+    /// would reject each other's tokens.
     ///
     /// # Errors
-    /// When there is none, it cannot be read or parsed, or others may read it.
+    /// Fails if the key is missing, cannot be read or parsed, or is readable by other users.
     pub fn load(folder: &Path) -> Result<Self, KeyError> {
         Signer::load(&folder.join(STREAM_FILE)).map(Self)
     }
 
-    /// A key from 32 random bytes, stored nowhere.
+    /// Derives an in-memory key from 32 random bytes.
     #[must_use]
     pub fn from_seed(seed: [u8; 32]) -> Self {
         Self(Signer::from_seed(seed))
@@ -200,7 +201,7 @@ impl Signer {
         header.typ = Some(typ.into());
         header.kid = Some(self.public.kid());
         jsonwebtoken::encode(&header, payload, &self.private)
-            .expect("an Ed25519 key signs any JSON")
+            .expect("signing JSON with an Ed25519 key cannot fail")
     }
 
     fn load(path: &Path) -> Result<Self, KeyError> {
@@ -224,7 +225,7 @@ impl Signer {
         let pem = key.to_pkcs8_pem(LineEnding::LF).expect("an Ed25519 key always has a PEM form");
         private::create(path, pem.as_bytes())
             .map_err(|source| KeyError::Io { path: path.into(), source })?;
-        // Another process created it first.
+        // Read the file back, since another process may have created it first.
         Self::load(path)
     }
 }

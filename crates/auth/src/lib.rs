@@ -1,28 +1,28 @@
-//! Who may enter: the tokens of users.
+//! Authenticates users by their tokens.
 //!
-//! A user presents an **identity token**, a JWT signed by the identity provider of their tenant
-//! (or, on a local mesh, by the development key). It buys a **stream token**, valid for a minute,
-//! to open a WebSocket where the identity token should not be shown. Edges check both before the
-//! upgrade.
+//! A user presents an **identity token**, a JWT signed by their tenant's identity provider or, on a
+//! local mesh, by the development key. It can be exchanged for a **stream token**, which is valid
+//! for one minute and opens a WebSocket without exposing the identity token. Edges verify either
+//! kind before the upgrade.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`keys`] | the mesh's own signing keys: the development issuer and the stream tokens |
-//! | [`private`] | how secret files are written to disk |
+//! | [`keys`] | the mesh's own signing keys, for development tokens and stream tokens |
+//! | [`private`] | writing secret files to disk |
 //! | [`jwks`] | the public keys of identity providers |
-//! | [`discovery`] | where providers publish them, and when they are fetched |
-//! | [`mapping`] | which tenant and user the claims of a provider mean |
-//! | [`verifier`] | whether a token is valid, and for whom |
-//! | `signatures` | the signatures that need not be checked again |
-//! | [`resume`] | the tickets by which a session goes on at another edge |
-//! | [`error`] | why it is refused, and with which stable code |
+//! | [`discovery`] | locating those keys and scheduling their refresh |
+//! | [`mapping`] | mapping a provider's claims to a tenant and a user |
+//! | [`verifier`] | validating a token and identifying its user |
+//! | `signatures` | a cache of verified signatures |
+//! | [`resume`] | tickets for resuming a session at another edge |
+//! | [`error`] | reasons for rejection and their stable error codes |
 //!
-//! **The rules** (after RFC 8725). A key has one algorithm, fixed when it is loaded; a token that
-//! names another is refused before its signature is checked. The key is found by the issuer *and
-//! the tenant* that its claims select, then by `kid`, so the provider of one tenant cannot sign for
-//! another. Identity and stream tokens differ in key, `iss`, `aud` and `typ`, so neither passes for
-//! the other. The time is passed in. Tokens, and parts of them, are never logged or quoted in
-//! errors.
+//! **Security rules** (following RFC 8725). Each key is pinned to one algorithm when it is loaded,
+//! and a token with a different `alg` is rejected before its signature is checked. The key is
+//! looked up by the issuer *and the tenant* that the claims select, then by `kid`, so one tenant's
+//! provider cannot sign for another tenant. Identity and stream tokens differ in key, `iss`, `aud`
+//! and `typ`, so neither can be used as the other. The caller supplies the current time. No part of
+//! a token is ever logged or included in an error.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -53,12 +53,12 @@ pub const DEV_ISSUER: &str = "hearth-dev";
 pub const BOT_ISSUER: &str = "hearth-bots";
 /// The issuer of stream tokens.
 pub const MESH_ISSUER: &str = "hearth-mesh";
-/// Longest life of a stream token, seconds.
+/// Maximum lifetime of a stream token, in seconds.
 pub const STREAM_TTL_MAX_S: u64 = 60;
-/// Life of a resume ticket, seconds.
+/// Lifetime of a resume ticket, in seconds.
 pub const RESUME_TTL_S: u64 = 24 * 3_600;
-/// Longest token, bytes.
+/// Maximum length of a token, in bytes.
 pub const TOKEN_BYTES: usize = 8 * 1024;
-/// How far ahead the clock of an issuer may be: `iat` and `nbf` may lie this far in the future,
-/// seconds. `exp` gets no such grace.
+/// Allowed clock skew, in seconds: `iat` and `nbf` may be this far in the future. No leeway applies
+/// to `exp`.
 pub const SKEW_S: u64 = 60;

@@ -1,6 +1,7 @@
-//! How the claims of an identity provider map to a tenant and a user.
+//! Maps the claims of an identity provider to a tenant and a user.
 //!
-//! The issuer decides which tenants a token may belong to. A claim only chooses among those.
+//! The issuer determines which tenants a token can belong to. A claim only selects among those
+//! tenants.
 
 use std::collections::BTreeMap;
 
@@ -10,25 +11,25 @@ use wire::UserId;
 use crate::AUDIENCE;
 use crate::error::AuthError;
 
-/// Claims that only ID tokens and logout tokens have (OpenID Connect Core, section 2).
+/// Claims that occur only in ID tokens and logout tokens (OpenID Connect Core, section 2).
 const ID_TOKEN_CLAIMS: [&str; 4] = ["nonce", "at_hash", "c_hash", "events"];
-/// Claims that hold a list in one text, with spaces between (RFC 8693, section 4.2).
+/// Claims whose value is a space-separated list (RFC 8693, section 4.2).
 const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
 
-/// Claims, each with the values of which a token must have one. A name that starts with `/` is a
-/// JSON pointer (RFC 6901).
+/// Allowed values by claim name. A token must have one of the allowed values for each claim. A name
+/// that starts with `/` is a JSON pointer (RFC 6901).
 type ClaimValues = BTreeMap<String, Vec<String>>;
 
-/// What the tokens of one provider say for one tenant.
+/// Rules for interpreting one provider's tokens for one tenant.
 #[derive(Clone, Debug)]
 pub struct ClaimMapping {
-    /// By these claims a token is meant for Hearth: `aud`, the client, or both.
+    /// Claims that show a token is intended for Hearth: `aud`, the client ID, or both.
     pub recipient: ClaimValues,
-    /// By these claims a token belongs to the tenant.
+    /// Claims that a token must have to belong to the tenant.
     pub require: ClaimValues,
-    /// The claim that names the user.
+    /// The claim that identifies the user.
     pub user_claim: String,
-    /// Stands before that name in the user's id.
+    /// Prefix added to the value of `user_claim` to form the user ID.
     pub user_prefix: String,
 }
 
@@ -48,27 +49,36 @@ impl ClaimMapping {
         }
     }
 
-    /// Whether a token with these claims belongs to the tenant.
+    /// Returns whether a token with these claims belongs to the tenant.
     pub(crate) fn selects(&self, claims: &Value) -> bool {
         self.require.iter().all(|(name, allowed)| has_one_of(claims, name, allowed))
     }
 
-    /// The user of a token that is meant for Hearth.
+    /// Checks that the token is intended for Hearth and returns its user.
     pub(crate) fn user(&self, claims: &Value) -> Result<UserId, AuthError> {
         for (name, allowed) in &self.recipient {
             if !has_one_of(claims, name, allowed) {
-                return Err(AuthError::Claim(if name == "aud" { "aud" } else { "of the client" }));
+                return Err(AuthError::Claim(if name == "aud" {
+                    "aud"
+                } else {
+                    "identifying the client"
+                }));
             }
         }
         let name = claim(claims, &self.user_claim).as_str().filter(|name| !name.is_empty());
         let user = name.and_then(|name| UserId::new(format!("{}{name}", self.user_prefix)).ok());
-        user.ok_or(AuthError::Claim(if self.user_claim == "sub" { "sub" } else { "of the user" }))
+        user.ok_or(AuthError::Claim(if self.user_claim == "sub" {
+            "sub"
+        } else {
+            "identifying the user"
+        }))
     }
 
-    /// Whether a token whose header names no kind is an access token. An ID token tells a client who
-    /// has signed in, and grants nothing.
+    /// Returns whether the claims are those of an access token, for tokens whose header does not
+    /// indicate the kind. An ID token only informs a client about who signed in, and grants no
+    /// access.
     pub(crate) fn is_access_token(&self, claims: &Value) -> bool {
-        // Cognito and Keycloak say it.
+        // Cognito and Keycloak state the kind in a claim.
         if let Some(kind) = claims["token_use"].as_str().or(claims["typ"].as_str()) {
             return ["access", "bearer"].iter().any(|it| kind.eq_ignore_ascii_case(it));
         }
@@ -78,7 +88,7 @@ impl ClaimMapping {
     }
 }
 
-/// The texts in the list `roles`. Any other form grants nothing.
+/// Returns the strings in the `roles` array. A `roles` claim of any other type grants no roles.
 pub(crate) fn roles(claims: &Value) -> Vec<String> {
     let listed = claims["roles"].as_array().into_iter().flatten();
     listed.filter_map(Value::as_str).map(str::to_owned).collect()

@@ -1,4 +1,4 @@
-//! Files that are written whole and that only their owner may read: signing keys and other secrets.
+//! Atomically written files that only their owner can read, for signing keys and other secrets.
 
 use std::fs;
 use std::io::{self, Write};
@@ -6,81 +6,82 @@ use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER;
 
-/// How the names of drafts begin.
-const DRAFT: &str = ".new-";
+/// File name prefix of temporary files.
+const TEMP_PREFIX: &str = ".new-";
 
-/// Writes a file, unless it exists. Of several concurrent callers one writes it, and a reader sees
-/// nothing or all of it. Creates the folder if needed. Returns whether this call created the file.
+/// Atomically creates a file unless it exists, and creates its directory if needed. Exactly one of
+/// several concurrent callers writes the file, and readers never see partial content. Returns
+/// whether this call created the file.
 ///
 /// # Errors
-/// As the OS says. The file then does not exist, or existed before.
+/// Returns any I/O error. The file then either does not exist or existed before the call.
 pub fn create(path: &Path, content: &[u8]) -> io::Result<bool> {
-    let draft = Draft::write(path, content)?;
-    let created = match fs::hard_link(&draft.path, path) {
+    let temp = TempFile::write(path, content)?;
+    let created = match fs::hard_link(&temp.path, path) {
         Ok(()) => true,
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => false,
         Err(error) => return Err(error),
     };
-    draft.discard()?;
+    temp.discard()?;
     sync(path)?;
     Ok(created)
 }
 
-/// Writes a file in place of an existing one: a reader sees the old one or the new one. Creates the
-/// folder if needed.
+/// Atomically replaces a file, so that readers see either the old or the new content. Creates the
+/// directory if needed.
 ///
 /// # Errors
-/// As the OS says. The old file is unchanged, or the new one is in place.
+/// Returns any I/O error. Either the old file is unchanged or the new one is in place.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
-    let draft = Draft::write(path, content)?;
-    fs::rename(&draft.path, path)?;
+    let temp = TempFile::write(path, content)?;
+    fs::rename(&temp.path, path)?;
     sync(path)
 }
 
-/// Removes what killed processes had begun to write in a folder. Nobody else may write there
-/// meanwhile.
+/// Removes the temporary files that killed processes left in a directory. No other process may
+/// write to the directory during the call.
 ///
 /// # Errors
-/// As the OS says. A folder that does not exist has no drafts.
-pub fn discard_drafts(folder: &Path) -> io::Result<()> {
+/// Returns any I/O error. A missing directory is not an error.
+pub fn remove_temp_files(folder: &Path) -> io::Result<()> {
     let entries = match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
     for entry in entries {
         let entry = entry?;
-        if entry.file_name().to_string_lossy().starts_with(DRAFT) {
+        if entry.file_name().to_string_lossy().starts_with(TEMP_PREFIX) {
             fs::remove_file(entry.path())?;
         }
     }
     Ok(())
 }
 
-/// Whether somebody else may read a file.
+/// Returns whether users other than the owner can read a file.
 ///
 /// # Errors
-/// As the OS says, for example that the file does not exist.
+/// Returns any I/O error, for example if the file does not exist.
 pub fn is_exposed(path: &Path) -> io::Result<bool> {
     let metadata = fs::metadata(path)?;
     Ok(others_may_read(&metadata))
 }
 
-/// A file that is not yet under its name. Dropped, it is deleted.
-struct Draft {
+/// A file that does not have its final name yet. It is deleted on drop.
+struct TempFile {
     path: PathBuf,
 }
 
-impl Draft {
+impl TempFile {
     fn write(path: &Path, content: &[u8]) -> io::Result<Self> {
         let folder = folder_of(path);
         private_folder(folder)?;
         let mut name = [0; 8];
         getrandom::fill(&mut name).map_err(|error| io::Error::other(error.to_string()))?;
-        let draft = Self { path: folder.join(format!("{DRAFT}{}", HEXLOWER.encode(&name))) };
-        let mut file = new_private(&draft.path)?;
+        let temp = Self { path: folder.join(format!("{TEMP_PREFIX}{}", HEXLOWER.encode(&name))) };
+        let mut file = new_private(&temp.path)?;
         file.write_all(content)?;
         file.sync_all()?;
-        Ok(draft)
+        Ok(temp)
     }
 
     fn discard(self) -> io::Result<()> {
@@ -88,10 +89,10 @@ impl Draft {
     }
 }
 
-impl Drop for Draft {
+impl Drop for TempFile {
     fn drop(&mut self) {
-        // After a rename or a discard it is gone already; after an error there is nobody left to
-        // tell.
+        // After a rename or a discard the file is already gone, and `drop` cannot report other
+        // errors.
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -100,7 +101,7 @@ fn folder_of(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// The name of a new file is on disk only with its folder.
+/// Syncs the parent directory, which makes the name of a new file durable.
 fn sync(path: &Path) -> io::Result<()> {
     fs::File::open(folder_of(path))?.sync_all()
 }
@@ -145,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_made_once_replaced_whole_and_stays_private() {
+    fn a_file_is_created_once_replaced_atomically_and_stays_private() {
         let data = tempfile::tempdir().unwrap();
         let path = data.path().join("folder/secret");
         assert!(create(&path, b"one").unwrap());
@@ -155,18 +156,15 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap(), b"three");
         assert!(!is_exposed(&path).unwrap());
         let names: Vec<_> = fs::read_dir(data.path().join("folder")).unwrap().collect();
-        assert_eq!(names.len(), 1, "no draft is left: {names:?}");
+        assert_eq!(names.len(), 1, "no temporary file remains: {names:?}");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
         assert!(is_exposed(&path).unwrap());
         replace(&path, b"four").unwrap();
-        assert!(
-            !is_exposed(&path).unwrap(),
-            "a file that was open to others is closed by its successor"
-        );
+        assert!(!is_exposed(&path).unwrap(), "replacing an exposed file makes it private again");
     }
 
     #[test]
-    fn what_cannot_be_written_leaves_nothing_behind() {
+    fn a_failed_write_leaves_no_temporary_file() {
         let data = tempfile::tempdir().unwrap();
         let path = data.path().join("taken");
         fs::create_dir(&path).unwrap();

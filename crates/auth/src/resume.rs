@@ -1,8 +1,9 @@
-//! Resume tickets: which session a client comes from. The edge of a session makes one for `hello`;
-//! any edge of the mesh reads it, because all have the same [`StreamKey`](crate::StreamKey).
+//! Resume tickets, which identify a client's previous session. The session's edge issues a ticket
+//! in `hello`. Any edge of the mesh can verify it, because all share the same
+//! [`StreamKey`](crate::StreamKey).
 //!
-//! A ticket opens nothing: its bearer has shown a token of the same user before. That it is used
-//! once is seen to by edges, who remember.
+//! A ticket grants no access: the client must already have presented a token for the same user.
+//! Edges enforce single use by remembering used tickets.
 
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
@@ -13,23 +14,23 @@ use crate::signatures::signature_only;
 use crate::verifier::Verifier;
 use crate::{MESH_ISSUER, RESUME_TTL_S, SKEW_S, TOKEN_BYTES};
 
-/// `typ` of resume tickets.
+/// The `typ` header of resume tickets.
 const RESUME_TYPE: &str = "hearth-resume+jwt";
 
-/// What a ticket says.
+/// The contents of a resume ticket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResumeTicket {
     /// The tenant of the session's user.
     pub tenant: TenantId,
     /// The session's user.
     pub user: UserId,
-    /// The edge that made it.
+    /// The edge that issued the ticket.
     pub edge: NodeId,
     /// The session's number at that edge.
     pub session: u64,
-    /// The ticket's own number, which no other has.
+    /// Unique ID of the ticket.
     pub number: u128,
-    /// When it was made, milliseconds since 1970.
+    /// Time of issue, in milliseconds since the Unix epoch.
     pub made_ms: u64,
 }
 
@@ -61,10 +62,11 @@ impl Verifier {
         self.stream_key().sign(RESUME_TYPE, &payload)
     }
 
-    /// Reads a ticket that an edge of this mesh has signed in the last [`RESUME_TTL_S`] seconds.
+    /// Verifies and decodes a ticket that an edge of this mesh signed within the last
+    /// [`RESUME_TTL_S`] seconds.
     ///
     /// # Errors
-    /// Why it is none.
+    /// Returns the reason why the ticket is invalid.
     pub fn verify_resume(&self, ticket: &str, now_ms: u64) -> Result<ResumeTicket, AuthError> {
         if ticket.len() > TOKEN_BYTES {
             return Err(AuthError::TooLong);
@@ -82,7 +84,7 @@ impl Verifier {
         let Payload { sub: user, tenant, edge, session, jti, iat_ms: made_ms, .. } =
             read.map_err(|_| AuthError::Signature)?.claims;
         if made_ms > now_ms.saturating_add(SKEW_S * 1_000) {
-            return Err(AuthError::NotYet);
+            return Err(AuthError::NotYetValid);
         }
         if now_ms.saturating_sub(made_ms) >= RESUME_TTL_S * 1_000 {
             return Err(AuthError::Expired);
@@ -123,19 +125,19 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_is_read_at_any_edge_of_the_mesh_for_a_day() {
+    fn a_ticket_is_valid_at_any_edge_of_the_mesh_for_a_day() {
         let signed = edge(5).issue_resume(&ticket());
         assert_eq!(edge(5).verify_resume(&signed, NOW_MS), Ok(ticket()));
         let day = RESUME_TTL_S * 1_000;
         assert!(edge(5).verify_resume(&signed, NOW_MS + day - 1).is_ok());
         assert_eq!(edge(5).verify_resume(&signed, NOW_MS + day), Err(AuthError::Expired));
         let early = NOW_MS - SKEW_S * 1_000 - 1;
-        assert_eq!(edge(5).verify_resume(&signed, early), Err(AuthError::NotYet));
+        assert_eq!(edge(5).verify_resume(&signed, early), Err(AuthError::NotYetValid));
         assert_eq!(edge(6).verify_resume(&signed, NOW_MS), Err(AuthError::Key));
     }
 
     #[test]
-    fn nothing_else_passes_for_a_ticket_and_a_ticket_for_nothing_else() {
+    fn tickets_and_tokens_are_not_interchangeable() {
         let (edge, day_s) = (edge(5), 3_600);
         let signed = edge.issue_resume(&ticket());
         assert_eq!(edge.verify_any(&signed, NOW_MS), Err(AuthError::Type));

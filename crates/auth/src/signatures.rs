@@ -1,54 +1,56 @@
-//! Signatures that were found good. A client shows the same token with every request, and checking
+//! A cache of verified signatures. A client sends the same token with every request, and verifying
 //! its signature costs more than most requests do.
 //!
-//! Only the arithmetic is remembered. Whether the key is still trusted, and what the claims say, is
-//! decided each time.
+//! Only the cryptographic result is cached. The claims, and whether the key is still trusted, are
+//! checked every time.
 
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use jsonwebtoken::errors::Error;
 use jsonwebtoken::{Algorithm, Validation};
 use lru::LruCache;
+use parking_lot::{Mutex, MutexGuard};
 use serde::de::IgnoredAny;
 use sha2::{Digest, Sha256};
 
 use crate::jwks::Key;
 
-/// About 100 bytes each. When it is full, the one that was shown longest ago goes.
-const SIGNATURES_MAX: NonZeroUsize = NonZeroUsize::new(32_768).expect("it is not zero");
+/// Capacity of the cache. An entry takes about 100 bytes, and the least recently used one is
+/// evicted first.
+const SIGNATURES_MAX: NonZeroUsize = NonZeroUsize::new(32_768).expect("the value is non-zero");
 
 /// A hash of a key and a token.
-type Signed = [u8; 32];
+type CacheKey = [u8; 32];
 
-/// See the module. Clones share it.
+/// An LRU cache of verified signatures, shared between clones.
 #[derive(Clone, Debug)]
-pub(crate) struct Signatures(Arc<Mutex<LruCache<Signed, ()>>>);
+pub(crate) struct SignatureCache(Arc<Mutex<LruCache<CacheKey, ()>>>);
 
-impl Default for Signatures {
+impl Default for SignatureCache {
     fn default() -> Self {
         Self(Arc::new(Mutex::new(LruCache::new(SIGNATURES_MAX))))
     }
 }
 
-impl Signatures {
-    /// Checks that this key has signed this token.
+impl SignatureCache {
+    /// Verifies that `token` was signed with `key`.
     pub(crate) fn check(&self, token: &str, key: &Key) -> Result<(), Error> {
         let signed = Sha256::new_with_prefix(key.fingerprint).chain_update(token).finalize().into();
-        if self.lock().get::<Signed>(&signed).is_none() {
+        if self.lock().get::<CacheKey>(&signed).is_none() {
             jsonwebtoken::decode::<IgnoredAny>(token, &key.key, &signature_only(key.algorithm))?;
             self.lock().put(signed, ());
         }
         Ok(())
     }
 
-    fn lock(&self) -> MutexGuard<'_, LruCache<Signed, ()>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, LruCache<CacheKey, ()>> {
+        self.0.lock()
     }
 }
 
-/// `jsonwebtoken` checks the signature with the pinned algorithm and nothing else, because it reads
-/// a clock of its own.
+/// Configures `jsonwebtoken` to check only the signature, with the pinned algorithm. Its claim
+/// validation is disabled because it reads the system clock.
 pub(crate) fn signature_only(algorithm: Algorithm) -> Validation {
     let mut validation = Validation::new(algorithm);
     validation.required_spec_claims.clear();
@@ -64,10 +66,10 @@ mod tests {
     use crate::{DevIssuer, Jwks};
 
     #[test]
-    fn a_good_signature_vouches_for_no_other_token_and_no_other_key() {
+    fn a_cached_signature_applies_only_to_the_same_token_and_key() {
         let [ours, theirs] = [1, 2].map(|seed| DevIssuer::from_seed([seed; 32]));
         let check = {
-            let signatures = Signatures::default();
+            let signatures = SignatureCache::default();
             move |token: &str, issuer: &DevIssuer| {
                 let keys = Jwks::single(issuer.public_key());
                 let key = keys.find(Some(&issuer.public_key().kid())).unwrap();

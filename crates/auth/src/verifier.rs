@@ -1,4 +1,4 @@
-//! Decides whether a token is valid, and for whom. Edges ask before they look at anything else in a
+//! Validates tokens and identifies their users. Edges do this before processing any other part of a
 //! request.
 
 mod bot;
@@ -21,15 +21,15 @@ use crate::error::{AuthError, KeyError};
 use crate::jwks::{Fingerprint, Jwks};
 use crate::keys::{PublicKey, StreamKey};
 use crate::mapping::{self, ClaimMapping};
-use crate::signatures::Signatures;
+use crate::signatures::SignatureCache;
 use crate::{BOT_ISSUER, DEV_ISSUER, MESH_ISSUER, SKEW_S, STREAM_TTL_MAX_S, TOKEN_BYTES};
 
-/// `typ` and `aud` of stream tokens.
+/// The `typ` and `aud` of stream tokens.
 const STREAM_TYPE: &str = "hearth-stream+jwt";
 const STREAM_AUDIENCE: &str = "hearth-stream";
-/// The `typ` that an identity token may have; it may also have none.
+/// Allowed `typ` headers of an identity token. The header may also be absent.
 const IDENTITY_TYPES: [&str; 4] = ["jwt", "at+jwt", "application/jwt", "application/at+jwt"];
-/// The end of the year 9999, seconds. Later times are refused.
+/// The end of the year 9999, in seconds since the Unix epoch. Later times are rejected.
 const TIME_MAX_S: f64 = 253_402_300_799.0;
 const MALFORMED_CLAIM: AuthError = AuthError::Claim("(one of exp, iat, nbf, device, jti)");
 
@@ -37,12 +37,12 @@ static DEV_MAPPING: LazyLock<ClaimMapping> = LazyLock::new(ClaimMapping::default
 static STREAM_MAPPING: LazyLock<ClaimMapping> =
     LazyLock::new(|| ClaimMapping::of_audience(STREAM_AUDIENCE));
 
-/// The issuers whose tokens are valid.
+/// Configuration of a [`Verifier`]: the issuers that it trusts.
 #[derive(Clone, Debug)]
 pub struct VerifierOptions {
     /// The tenants that this mesh serves.
     pub tenants: Vec<TenantId>,
-    /// Their identity providers.
+    /// The identity providers of those tenants.
     pub issuers: Vec<TenantIssuer>,
     /// The development key of a local mesh, which signs for all tenants.
     pub dev: Option<PublicKey>,
@@ -53,41 +53,39 @@ pub struct VerifierOptions {
 /// An identity provider of a tenant.
 #[derive(Clone, Debug)]
 pub struct TenantIssuer {
-    /// The tenant.
     pub tenant: TenantId,
-    /// The `iss` of its tokens.
+    /// The `iss` claim of the provider's tokens.
     pub issuer: String,
-    /// The keys that sign them; none: they are fetched.
+    /// The provider's public keys, or `None` to fetch them through discovery.
     pub jwks: Option<Jwks>,
-    /// What their claims mean.
+    /// Rules for interpreting the provider's claims.
     pub mapping: ClaimMapping,
 }
 
 /// The claims of a valid token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claims {
-    /// The tenant.
     pub tenant: TenantId,
-    /// The user.
     pub user: UserId,
-    /// The device, if the token names one.
+    /// The device that the token is bound to, if any.
     pub device: Option<DeviceId>,
     /// The user's roles in the tenant, such as `tenant_admin`. Bots and stream tokens have none.
     pub roles: Vec<String>,
-    /// When the token ends, milliseconds since 1970.
+    /// Expiry of the token, in milliseconds since the Unix epoch.
     pub exp_ms: u64,
-    /// When a session opened with it must end, milliseconds since 1970: the expiry of the identity
-    /// token, even when a stream token stands for it.
+    /// Time at which a session opened with this token must end, in milliseconds since the Unix
+    /// epoch. For a stream token, this is the expiry of the identity token that it was exchanged
+    /// for.
     pub session_exp_ms: u64,
-    /// The issuer and the key that vouch for it: those of the identity token, even when a stream
-    /// token stands for it.
+    /// The issuer and key that signed the identity token. A stream token inherits them from the
+    /// identity token that it was exchanged for.
     pub signed_by: SignedBy,
-    /// Of a stream token: its number, which no other has.
+    /// Unique ID (`jti`) of a stream token. `None` for identity tokens.
     pub number: Option<u128>,
     pub kind: TokenKind,
 }
 
-/// An issuer and one of its keys. See [`Verifier::trusts`].
+/// Identifies an issuer and one of its keys. See [`Verifier::trusts`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SignedBy(u64);
 
@@ -101,21 +99,21 @@ impl SignedBy {
     }
 }
 
-/// The two kinds of tokens.
+/// The kind of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenKind {
-    /// Opens everything that its user may do.
+    /// Authorizes everything that the user may do.
     Identity,
-    /// Opens a stream.
+    /// Only authorizes opening a stream.
     Stream,
 }
 
-/// A fresh stream token.
+/// A newly issued stream token.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StreamToken {
-    /// The token.
+    /// The encoded JWT.
     pub token: String,
-    /// When it ends, milliseconds since 1970.
+    /// Expiry, in milliseconds since the Unix epoch.
     pub expires_at_ms: u64,
 }
 
@@ -127,29 +125,29 @@ impl std::fmt::Debug for StreamToken {
     }
 }
 
-/// Checks tokens. It holds keys and no clock.
+/// Verifies tokens. The caller supplies the current time.
 #[derive(Clone, Debug)]
 pub struct Verifier {
     tenants: HashSet<TenantId>,
-    /// By `iss`.
+    /// Identity providers by `iss`.
     issuers: HashMap<String, Vec<TenantIssuer>>,
-    /// The keys that discovery has brought, by `iss`.
+    /// Keys fetched through discovery, by `iss`.
     fetched: HashMap<String, Jwks>,
     dev: Option<Jwks>,
     stream: StreamKey,
     stream_keys: Jwks,
     trusted: HashSet<SignedBy>,
-    signatures: Signatures,
+    signatures: SignatureCache,
 }
 
-/// Who must have signed a token, and how its claims are read.
+/// The keys that must have signed a token, and the rules for interpreting its claims.
 struct Signer<'a> {
     keys: &'a Jwks,
     tenant: TenantId,
     mapping: &'a ClaimMapping,
 }
 
-/// The claims that mean the same for every issuer.
+/// The claims that have the same meaning for every issuer.
 #[derive(Deserialize)]
 struct Payload {
     exp: f64,
@@ -162,11 +160,12 @@ struct Payload {
 }
 
 impl Verifier {
-    /// It refuses the tokens of a provider without keys until [`Verifier::set_fetched`].
+    /// Creates a verifier. Tokens from a provider without configured keys are rejected until
+    /// [`Verifier::set_fetched`] is called.
     ///
     /// # Errors
-    /// When a provider stands twice, uses an issuer of the mesh itself, or cannot be discovered
-    /// safely.
+    /// Fails if a provider is configured twice, uses one of the mesh's own issuer names, or cannot
+    /// be discovered securely.
     pub fn new(options: VerifierOptions) -> Result<Self, KeyError> {
         let mut issuers: HashMap<String, Vec<TenantIssuer>> = HashMap::new();
         for provider in options.issuers {
@@ -186,7 +185,7 @@ impl Verifier {
             issuers,
             fetched: HashMap::new(),
             trusted: HashSet::new(),
-            signatures: Signatures::default(),
+            signatures: SignatureCache::default(),
             dev: options.dev.map(Jwks::single),
             stream_keys: Jwks::single(options.stream.public_key()),
             stream: options.stream,
@@ -195,15 +194,15 @@ impl Verifier {
         Ok(verifier)
     }
 
-    /// The issuers whose keys must be fetched.
+    /// Returns the issuers whose keys must be fetched.
     #[must_use]
     pub fn discovered(&self) -> BTreeSet<String> {
         let providers = self.issuers.values().flatten();
         providers.filter(|it| it.jwks.is_none()).map(|it| it.issuer.clone()).collect()
     }
 
-    /// Replaces the fetched keys of an issuer. None: it has none any more. Returns whether a key
-    /// came or went.
+    /// Replaces the fetched keys of an issuer, or removes them if `keys` is `None`. Returns whether
+    /// the set of trusted keys changed.
     pub fn set_fetched(&mut self, issuer: &str, keys: Option<Jwks>) -> bool {
         self.fetched.remove(issuer);
         self.fetched.extend(keys.map(|keys| (issuer.to_owned(), keys)));
@@ -212,7 +211,7 @@ impl Verifier {
         self.trusted != before
     }
 
-    /// Takes over the keys that the verifier before a reload had fetched.
+    /// Copies the fetched keys from the verifier that was in use before a configuration reload.
     pub fn inherit_fetched(&mut self, earlier: &Self) {
         let keys = |issuer: String| earlier.fetched.get(&issuer).map(|it| (issuer, it.clone()));
         self.fetched = self.discovered().into_iter().filter_map(keys).collect();
@@ -233,36 +232,37 @@ impl Verifier {
         dev.map(|key| SignedBy::new(DEV_ISSUER, None, key)).chain(providers).chain(bots).collect()
     }
 
-    /// Signs what edges tell each other through clients.
+    /// Returns the key that signs data passed between edges by way of clients.
     pub(crate) fn stream_key(&self) -> &StreamKey {
         &self.stream
     }
 
-    /// Verifies it.
+    /// Returns the key set that verifies data signed with the stream key.
     pub(crate) fn stream_keys(&self) -> &Jwks {
         &self.stream_keys
     }
 
-    /// Whether what vouched for a token would still be taken: its issuer is known, and has the
-    /// key.
+    /// Returns whether the signer of a token is still trusted: the issuer is configured and still
+    /// has the key.
     #[must_use]
     pub fn trusts(&self, signed_by: SignedBy) -> bool {
         self.trusted.contains(&signed_by)
     }
 
-    /// Verifies an identity token, for everything but streams.
+    /// Verifies an identity token. Used for all requests except opening a stream.
     ///
     /// # Errors
-    /// Why it is refused; [`AuthError::StreamOnly`] for a good stream token.
+    /// Returns the reason for rejection, which is [`AuthError::StreamOnly`] for a valid stream
+    /// token.
     pub fn verify_identity(&self, token: &str, now_ms: u64) -> Result<Claims, AuthError> {
         let claims = self.verify_any(token, now_ms)?;
         if claims.kind == TokenKind::Stream { Err(AuthError::StreamOnly) } else { Ok(claims) }
     }
 
-    /// Verifies an identity or a stream token, for `GET /v1/stream`.
+    /// Verifies an identity token or a stream token, for `GET /v1/stream`.
     ///
     /// # Errors
-    /// Why it is refused.
+    /// Returns the reason for rejection.
     pub fn verify_any(&self, token: &str, now_ms: u64) -> Result<Claims, AuthError> {
         if token.is_empty() {
             return Err(AuthError::Missing);
@@ -270,7 +270,7 @@ impl Verifier {
         if token.len() > TOKEN_BYTES {
             return Err(AuthError::TooLong);
         }
-        // Not proven yet: the claims only select the key that must prove them.
+        // The claims are still unverified, and are only used to select the key that verifies them.
         let TokenData { header, claims } =
             insecure_decode::<Value>(token).map_err(|_| AuthError::Malformed)?;
         let kind = kind(&header)?;
@@ -280,10 +280,11 @@ impl Verifier {
         if header.alg != key.algorithm {
             return Err(AuthError::Algorithm);
         }
-        self.signatures.check(token, key).map_err(refusal)?;
-        // RFC 9068.
-        let says_access = header.typ.is_some_and(|it| it.to_ascii_lowercase().ends_with("at+jwt"));
-        if !says_access && !signer.mapping.is_access_token(&claims) {
+        self.signatures.check(token, key).map_err(to_auth_error)?;
+        // RFC 9068 marks access tokens with the `at+jwt` type.
+        let has_access_typ =
+            header.typ.is_some_and(|it| it.to_ascii_lowercase().ends_with("at+jwt"));
+        if !has_access_typ && !signer.mapping.is_access_token(&claims) {
             return Err(AuthError::NoAccessToken);
         }
         let issued_to = (iss != DEV_ISSUER && iss != BOT_ISSUER).then_some(&signer.tenant);
@@ -308,7 +309,7 @@ impl Verifier {
     fn provider(&self, iss: &str, claims: &Value) -> Result<Signer<'_>, AuthError> {
         let providers = self.issuers.get(iss).into_iter().flatten();
         let mut selected = providers.filter(|provider| provider.mapping.selects(claims));
-        // A claim that is a list may fit two tenants.
+        // A list-valued claim could match two tenants.
         let (Some(provider), None) = (selected.next(), selected.next()) else {
             return Err(AuthError::Issuer);
         };
@@ -316,12 +317,13 @@ impl Verifier {
         Ok(Signer { keys, tenant: provider.tenant.clone(), mapping: &provider.mapping })
     }
 
-    /// Issues a stream token for the user of an identity token, on this device, for `ttl_s`
-    /// seconds: at most [`STREAM_TTL_MAX_S`], and not beyond the identity token itself.
+    /// Issues a stream token for the user of an identity token on `device`. Its lifetime is `ttl_s`
+    /// seconds, capped by [`STREAM_TTL_MAX_S`] and by the expiry of the identity token.
     ///
     /// # Errors
-    /// [`AuthError::StreamOnly`] when the claims are of a stream token, [`AuthError::Device`] when
-    /// the token is bound to another device, [`AuthError::Expired`] when it has ended.
+    /// Returns [`AuthError::StreamOnly`] if `claims` belong to a stream token,
+    /// [`AuthError::Device`] if the token is bound to another device, and [`AuthError::Expired`] if
+    /// it has expired.
     pub fn issue_stream(
         &self,
         claims: &Claims,
@@ -378,7 +380,7 @@ impl Verifier {
         })
     }
 
-    /// The claims of a token whose signature is valid.
+    /// Validates the claims of a token whose signature has been verified.
     fn claims(
         &self,
         kind: TokenKind,
@@ -404,7 +406,7 @@ impl Verifier {
         let latest = now_ms.saturating_add(SKEW_S * 1000);
         let nbf_ms = payload.nbf.map_or(Ok(0), |at| time("nbf", at))?;
         if time("iat", payload.iat)? > latest || nbf_ms > latest {
-            return Err(AuthError::NotYet);
+            return Err(AuthError::NotYetValid);
         }
         if exp_ms <= now_ms {
             return Err(AuthError::Expired);
@@ -421,7 +423,7 @@ impl Verifier {
                 (session_exp_ms, SignedBy(signed_by), Some(number))
             }
         };
-        // What vouched for the identity token may have been withdrawn since.
+        // The key that signed the identity token may have been withdrawn since.
         if !self.trusts(signed_by) {
             return Err(AuthError::Key);
         }
@@ -429,13 +431,14 @@ impl Verifier {
     }
 }
 
-/// The issuer that a token names. Nothing proves it.
+/// Returns the `iss` claim of a token without verifying it.
 #[must_use]
 pub fn claimed_issuer(token: &str) -> Option<String> {
     Some(insecure_decode::<Value>(token).ok()?.claims["iss"].as_str()?.to_owned())
 }
 
-/// The header. Refuses headers that ask for something we do not support.
+/// Determines the kind of a token from its header. Rejects headers that require unsupported
+/// features.
 fn kind(header: &Header) -> Result<TokenKind, AuthError> {
     if header.crit.is_some() || header.enc.is_some() || header.zip.is_some() {
         return Err(AuthError::Malformed);
@@ -450,18 +453,18 @@ fn kind(header: &Header) -> Result<TokenKind, AuthError> {
     }
 }
 
-fn refusal(error: jsonwebtoken::errors::Error) -> AuthError {
+fn to_auth_error(error: jsonwebtoken::errors::Error) -> AuthError {
     use jsonwebtoken::errors::ErrorKind;
     match error.kind() {
         ErrorKind::InvalidAlgorithm => AuthError::Algorithm,
-        // The signature is valid, so the issuer left something out.
+        // The signature is valid, so the issuer omitted a claim.
         ErrorKind::Json(_) => MALFORMED_CLAIM,
         ErrorKind::Base64(_) | ErrorKind::InvalidToken | ErrorKind::Utf8(_) => AuthError::Malformed,
         _ => AuthError::Signature,
     }
 }
 
-/// A NumericDate (RFC 7519, section 2) as milliseconds.
+/// Converts a NumericDate (RFC 7519, section 2) to milliseconds.
 fn time(claim: &'static str, seconds: f64) -> Result<u64, AuthError> {
     if !(0.0..=TIME_MAX_S).contains(&seconds) {
         return Err(AuthError::Claim(claim));

@@ -1,4 +1,4 @@
-//! Tokens as strangers forge them and as friends use them.
+//! Tests of token verification with valid and forged tokens.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,14 +1,15 @@
-//! Durable appends a second of the embedded store, beside a bare group commit in the same run.
+//! Measures durable appends per second of the embedded store, and compares them with a bare group
+//! commit in the same run.
 //!
 //! ```text
-//! cargo bench -p hearth-bench -- append [--seconds 4] [--rounds 3]
-//! [--appenders 64]
-//!     [--regions 1|3] [--dir DIR]
+//! cargo run --release -p hearth-store --example append_bench -- [--seconds 4] [--rounds 3]
+//!     [--appenders 64] [--regions 1|3] [--dir DIR]
 //! ```
 //!
-//! The control is the least that can be durable: the same appenders, one thread that writes what
-//! waits into one file, one `fdatasync`, and wakes them. It keeps no index and cannot read anything
-//! back. Rounds alternate, so that both see the same machine; the figures are medians.
+//! The baseline does the minimum for durability: it has the same appenders, and one thread that
+//! writes the pending records to one file, calls `fdatasync` once, and wakes the appenders. It
+//! keeps no index and cannot read anything back. The rounds alternate, so that both contenders see
+//! the same machine load. The reported figures are medians.
 
 use std::fs::File;
 use std::io::Write;
@@ -27,7 +28,7 @@ use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
 use crate::own_cpu_s;
 
-/// With the key of 23 bytes: 324.
+/// Together with the 23-byte key, a record has 324 bytes.
 const FRAME_BYTES: usize = 301;
 
 #[derive(Parser)]
@@ -45,7 +46,7 @@ struct Arguments {
     dir: Option<PathBuf>,
 }
 
-/// What one round of one contender did.
+/// The measurements of one round of one contender.
 struct Round {
     appends_per_s: f64,
     p50_us: f64,
@@ -107,7 +108,8 @@ fn median(mut rounds: Vec<Round>) -> Round {
     rounds.swap_remove(middle)
 }
 
-/// Runs the appenders until the time is over. Each waits for its append before it begins the next.
+/// Runs the appenders for the configured time. Each appender waits for its append before starting
+/// the next.
 async fn measure<F>(
     arguments: &Arguments,
     append: impl Fn(u16, u64) -> F + Clone + Send + 'static,
@@ -146,7 +148,7 @@ where
 }
 
 fn frame(n: u16, slot: u64) -> Bytes {
-    // Incompressible enough, and cheap.
+    // Cheap to generate and sufficiently incompressible.
     let mut word = (u64::from(n) << 40 | slot).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     (0..FRAME_BYTES)
         .map(|_| {
@@ -174,10 +176,7 @@ async fn embedded_round(
         async move {
             let shard = ShardId { zone: ZoneId(1), home: RegionId(1), durability, n };
             let at = Position { epoch: Epoch(1), slot: Slot(slot) };
-            store
-                .append(shard, at, frame(n, slot))
-                .await
-                .expect("nothing is in the way of an append");
+            store.append(shard, at, frame(n, slot)).await.expect("the append succeeds");
         }
     })
     .await;
@@ -218,8 +217,8 @@ async fn bare_round(
             record.extend_from_slice(&slot.to_be_bytes());
             record.extend_from_slice(&1u64.to_be_bytes()[1..]);
             record.extend_from_slice(&frame(n, slot));
-            queue.send((record, done)).expect("the committer lives");
-            written.await.expect("the committer answers");
+            queue.send((record, done)).expect("the committer thread is running");
+            written.await.expect("the committer confirms the write");
         }
     })
     .await;

@@ -1,5 +1,5 @@
-//! A channel of 100,000 readers (or `HEARTH_READERS`) over three regions with four edges each. The
-//! control is a channel of only the readers who are connected.
+//! Benchmarks a channel with 100,000 readers (or `HEARTH_READERS`) across three regions with four
+//! edges each. The control is a channel that contains only the connected readers.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use crate::{median, people};
 const READERS: usize = 100_000;
 const CONNECTED: usize = 6_000;
 const MESSAGES: u32 = 20;
-/// Readers that one admin adds: more would pass their hourly limit.
+/// Number of readers that each admin adds. More would exceed the admin's hourly limit.
 const PER_ADMIN: usize = 50_000;
 const CROSSINGS: &str = "hearth_feed_crossings_total{kind=\"conversations\"}";
 
@@ -52,7 +52,8 @@ pub(crate) async fn run() {
         }
         let crossings = http::counter(&admin, CROSSINGS).await - before;
         println!(
-            "  {name}: the last reader has a message after {:.0} ms; {:.2} ocean crossings each",
+            "  {name}: delivered to the last reader after {:.0} ms; {:.2} cross-region \
+             transfers per message",
             median(times_ms),
             crossings as f64 / f64::from(MESSAGES)
         );
@@ -66,10 +67,10 @@ pub(crate) async fn run() {
         begun.elapsed()
     };
     let (control, channel) = tokio::join!(pause(&small), pause(&large));
-    println!("  home killed: the next ack after {channel:.1?}, in the control after {control:.1?}");
+    println!("  home region killed: next ack after {channel:.1?} (control: {control:.1?})");
 }
 
-/// A new channel with so many readers, once the last of them has it in their inbox.
+/// Creates a channel with `readers` members, and waits until it appears in the last member's inbox.
 async fn fill(mesh: &Mesh, owner: &str, readers: usize) -> String {
     let (begun, home) = (Instant::now(), mesh.edge(&mesh.regions()[0]));
     let made = post(&home, "/v1/groups", owner, json!({"name": "news", "kind": "channel"})).await;
@@ -90,7 +91,7 @@ async fn fill(mesh: &Mesh, owner: &str, readers: usize) -> String {
     })
     .await;
     println!(
-        "  {readers} added in {added:.1?}, in all inboxes after {:.1?}; the mesh takes {} MiB",
+        "  {readers} added in {added:.1?}, in all inboxes after {:.1?}; the mesh uses {} MiB",
         begun.elapsed(),
         mesh.memory_bytes() >> 20
     );
@@ -108,7 +109,8 @@ async fn say(edge: &str, token: &str, channel: &str, n: u32) {
     post(edge, "/v1/messages", token, send).await;
 }
 
-/// These clients answer no ping of the edge, which would take them for gone.
+/// Keeps the session alive. These clients do not respond to the edge's pings, so the edge would
+/// otherwise disconnect them.
 fn ping(wire: &mut Wire) {
     wire.send(r#"{"type":"ping"}"#);
 }

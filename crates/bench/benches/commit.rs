@@ -1,14 +1,16 @@
-//! How many sends a second one core acknowledges, embedded store and real QUIC, in one process with
-//! the edge that asks; and what a message takes on disk.
+//! Benchmarks the commit path: acknowledged sends per second on one core, and disk usage per
+//! message. The core and the edge that generates the load run in one process, with the embedded
+//! store and real QUIC.
 //!
 //! ```console
-//! cargo bench -p hearth-bench -- commit [SECONDS] [CONVERSATIONS] [IN
-//! FLIGHT EACH] [BODY BYTES] [REGIONS] [LOG SECONDS]
+//! cargo run --release -p hearth-core-region --example commit -- [SECONDS] [CONVERSATIONS] [IN
+//!     FLIGHT EACH] [BODY BYTES] [REGIONS] [LOG SECONDS]
 //! ```
 //!
-//! One region: single-region durability. More: multi-region, with the core in the first one. LOG
-//! SECONDS is how long the log keeps its rows; without it nothing is trimmed. Tables are written
-//! out early, so that a short run looks like the files of a long one.
+//! With one region the durability is single-region. With more it is multi-region, and the core runs
+//! in the first region. LOG SECONDS is the retention of the log; if it is omitted, nothing is
+//! trimmed. Memtables are flushed early, so that a short run produces files like those of a long
+//! run.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -27,7 +29,7 @@ use wire::{ClientMsgId, ConversationId, ConversationKind, NodeId, ShardId, Tenan
 
 use crate::own_cpu_s;
 
-/// Rows in memory are not at rest.
+/// A small memtable size, because only rows that were flushed to disk are measured.
 const MEMTABLE_BYTES: u64 = 512 * 1024;
 
 fn world(regions: usize, log_kept: Option<Duration>) -> Result<World, Box<dyn std::error::Error>> {
@@ -129,7 +131,8 @@ pub(crate) async fn run(args: &[String]) -> Result<(), Box<dyn std::error::Error
         let bytes = embedded.table_bytes(region.id).unwrap_or_default();
         let each = |table: &str| bytes.get(table).copied().unwrap_or(0) as f64 / acked as f64;
         println!(
-            "region {}: {acked} messages, {:.0} bytes of log and {:.0} of history at rest for each",
+            "region {}: {acked} messages, {:.0} bytes of log and {:.0} bytes of history on \
+             disk per message",
             region.name,
             each("log"),
             each("projection")
@@ -138,8 +141,8 @@ pub(crate) async fn run(args: &[String]) -> Result<(), Box<dyn std::error::Error
     Ok(())
 }
 
-/// Keeps so many sends in flight in each of its conversations; returns how many were acknowledged,
-/// and how fast.
+/// Keeps a fixed number of sends in flight in each conversation. Returns the number of acknowledged
+/// sends and their latencies.
 async fn drive(shard: ShardId, channel: mesh::Channel, settings: Settings) -> Samples {
     let (mut sender, mut receiver) = channel.split();
     let ids: Vec<ConversationId> = (0..settings.conversations)
@@ -169,17 +172,18 @@ async fn drive(shard: ShardId, channel: mesh::Channel, settings: Settings) -> Sa
     let mut n = 0;
     for id in &ids {
         let create = UserCommand::CreateGroup { name: "bench".into(), members: vec![] };
-        sender.feed(frame(*id, create, &mut open)).await.expect("the core lives");
+        sender.feed(frame(*id, create, &mut open)).await.expect("the core is running");
         for _ in 0..settings.in_flight {
             n += 1;
-            sender.feed(frame(*id, draft(n), &mut open)).await.expect("the core lives");
+            sender.feed(frame(*id, draft(n), &mut open)).await.expect("the core is running");
         }
     }
-    sender.flush().await.expect("the core lives");
+    sender.flush().await.expect("the core is running");
     let until = Instant::now() + Duration::from_secs(settings.seconds);
     let mut latencies = Samples::default();
     while !open.is_empty() {
-        let mut bytes = receiver.recv().await.expect("the core lives").expect("the core lives");
+        let mut bytes =
+            receiver.recv().await.expect("the core is running").expect("the core is running");
         loop {
             let Ok(FromOwner::Reply { rid, result }) = FromOwner::from_bytes(&bytes) else {
                 panic!("not an answer")
@@ -189,14 +193,14 @@ async fn drive(shard: ShardId, channel: mesh::Channel, settings: Settings) -> Sa
             latencies.record(sent.elapsed());
             if Instant::now() < until {
                 n += 1;
-                sender.feed(frame(id, draft(n), &mut open)).await.expect("the core lives");
+                sender.feed(frame(id, draft(n), &mut open)).await.expect("the core is running");
             }
             match receiver.try_recv() {
                 Some(more) => bytes = more,
                 None => break,
             }
         }
-        sender.flush().await.expect("the core lives");
+        sender.flush().await.expect("the core is running");
     }
     latencies
 }

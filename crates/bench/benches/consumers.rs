@@ -1,5 +1,6 @@
-//! What the services cost the message path: the same load on a mesh with all of them and on one with
-//! none. Every message is indexed and checked against a rule; nothing is pushed or sent to a hook.
+//! Measures the overhead that the services add to the message path, by running the same load on a
+//! mesh with all services and on a mesh with none. Every message is indexed and checked against a
+//! moderation rule. No push notifications or webhooks are sent.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -41,13 +42,15 @@ pub(crate) fn run() {
     }
 }
 
-/// Ten of 4,096 words: about the mean length of a line of real chat.
+/// Returns ten words from a vocabulary of 4,096, which is about the mean length of a real chat
+/// message.
 fn sentence(number: u64) -> String {
     let word = |place: u64| format!("w{:03x}", number.wrapping_mul(place * 2 + 31) % 4_096);
     (0..10).map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// Without a rule and a registration, two of the consumers would skip the tenant.
+/// Adds a moderation rule and a push registration. Without them, two of the consumers would skip
+/// the tenant.
 async fn give_work(mesh: &Mesh) {
     let (edge, admin) = (mesh.edge(&mesh.regions()[0]), admin_token(mesh));
     let rule =
@@ -66,7 +69,8 @@ fn admin_token(mesh: &Mesh) -> String {
     mesh.token_with_roles("demo", "admin", &["tenant_admin"])
 }
 
-/// Also waits for the index, so that its work does not fall into the control's next round.
+/// Prints the consumer lag, and waits for the search index to catch up so that indexing does not
+/// slow down the control's next round.
 async fn report_lag(mesh: &Mesh) {
     let (ended, region) = (Instant::now(), &mesh.regions()[0]);
     let metrics = http::request("GET", &mesh.admin(region), "/metrics", None, "").await.unwrap();
@@ -83,5 +87,8 @@ async fn report_lag(mesh: &Mesh) {
         (http::get(&edge, "/v1/search/status", &admin).await.body["current"] == true).then_some(())
     })
     .await;
-    println!("  frames behind, worst shard: {lags:?}; index current after {:.1?}", ended.elapsed());
+    println!(
+        "  largest lag per shard, in frames: {lags:?}; index caught up after {:.1?}",
+        ended.elapsed()
+    );
 }

@@ -1,6 +1,8 @@
-//! A deployment of real processes over three Cassandra datacenters, each figure beside two bare
-//! statements of the same driver at the same consistency on the same servers: what writing a log
-//! row and reading a fence takes when nobody orders, fences or acknowledges anything.
+//! Benchmarks a deployment of real processes over three Cassandra datacenters.
+//!
+//! The control is a pair of raw CQL statements that write a log row and read a fence, using the
+//! same driver, consistency level and servers. It shows the cost of the storage operations without
+//! sequencing, fencing or acknowledgement.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -22,18 +24,18 @@ use crate::{machine, median};
 const ROUNDS: usize = 5;
 const ROUND: Duration = Duration::from_secs(6);
 const MANY: usize = 64;
-/// As large as a frame of one message of the senders.
+/// Size in bytes of a log frame that contains one benchmark message.
 const FRAME: usize = 400;
-const KEYSPACE: &str = "hearth_bench_control";
+const KEYSPACE: &str = "bench_control";
 
-/// Between two messages of a sender who lets everything behind the last one come to its end.
+/// Pause between messages that is long enough for the previous message's background work to finish.
 const REST: Duration = Duration::from_millis(150);
 
-/// One sender, 64 senders, and what takeovers took.
+/// Measures one sender, 64 concurrent senders, and the duration of takeovers.
 pub(crate) fn run() {
     let Some(deployment) = Deployment::start() else { return };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
-    runtime.block_on(deployment.mend());
+    runtime.block_on(deployment.repair());
     println!("deployed: {ROUNDS} rounds of {ROUND:?}; {}", machine());
     let bare = runtime.block_on(Bare::prepare(&deployment));
     one_sender(&deployment, &runtime, &bare, Duration::ZERO);
@@ -43,8 +45,8 @@ pub(crate) fn run() {
     runtime.block_on(bare.clear_away());
 }
 
-/// A shard's append, fence and acknowledgement inside its core against the two statements, one at a
-/// time, with such rests in between.
+/// Compares a core's append, fence read and acknowledgement with the two raw statements. Sends one
+/// message at a time, with a pause of `rest` in between.
 fn one_sender(
     deployment: &Deployment,
     runtime: &tokio::runtime::Runtime,
@@ -62,12 +64,12 @@ fn one_sender(
         acks.push(acked.mean_ms);
     }
     let (control, commit, ack) = (median(control), median(commits), median(acks));
-    println!("  one at a time, {rest:?} in between: two bare statements {control:.2} ms");
+    println!("  sequential, {rest:?} apart: two raw statements {control:.2} ms");
     println!("    append + fence + ack, in the core   {commit:>8.2} ms ({:.2}x)", commit / control);
     println!("    send + ack, at the client           {ack:>8.2} ms ({:.2}x)", ack / control);
 }
 
-/// Acknowledged messages a second, and what they cost our processes.
+/// Measures acknowledged messages per second, and the CPU time that the nodes spend on them.
 fn many_senders(deployment: &Deployment, runtime: &tokio::runtime::Runtime, bare: &Arc<Bare>) {
     let mut senders = Senders::new(deployment.dir(), &deployment.edges_from(1)[0], MANY);
     let cpu = || deployment.nodes.iter().map(|node| node.cpu_seconds()).sum::<f64>();
@@ -81,28 +83,29 @@ fn many_senders(deployment: &Deployment, runtime: &tokio::runtime::Runtime, bare
         costs.push(acked.cpu_ms_per_1000);
     }
     let (control, rate) = (median(control), median(rates));
-    println!("  {MANY} at a time: {control:.0} pairs of bare statements a second");
+    println!("  {MANY} concurrent: {control:.0} pairs of raw statements per second");
     println!(
-        "    acknowledged messages a second      {rate:>8.0} ({:.2}x)  p99 {:.1} ms  CPU of all nodes {:.0} ms per 1,000",
+        "    acknowledged messages per second    {rate:>8.0} ({:.2}x)  p99 {:.1} ms  CPU of \
+         all nodes {:.0} ms per 1,000",
         rate / control,
         median(p99s),
         median(costs)
     );
 }
 
-/// Every core is restarted in order, so that shards go to others and come back; by the cores' own
-/// clocks.
+/// Restarts each core gracefully, so that its shards move to other cores and back. Takeover
+/// durations come from the cores' metrics.
 fn takeovers(deployment: &Deployment, runtime: &tokio::runtime::Runtime, bare: &Arc<Bare>) {
     let round_trip = runtime.block_on(bare.round(1, Duration::ZERO)).mean_ms / 2.0;
     for core in deployment.nodes_with(NodeRole::Core) {
         core.end();
         core.start();
-        runtime.block_on(deployment.until_whole());
+        runtime.block_on(deployment.until_healthy());
     }
     let all = runtime.block_on(Sum::of(deployment, "hearth_takeover_seconds"));
     let mean = all.mean() * 1_000.0;
     println!(
-        "  a takeover, {:.0} of them: {mean:.1} ms, {:.1} bare statements",
+        "  mean of {:.0} takeovers: {mean:.1} ms, {:.1} raw statements",
         all.count,
         mean / round_trip
     );
@@ -114,7 +117,7 @@ fn takeovers(deployment: &Deployment, runtime: &tokio::runtime::Runtime, bare: &
         if of.count > 0.0 {
             let mean = of.mean() * 1_000.0;
             println!(
-                "    {step:<12} {mean:>8.1} ms  {:>5.1} bare statements  {:>4.0} times",
+                "    {step:<12} {mean:>8.1} ms  {:>5.1} raw statements  {:>4.0} times",
                 mean / round_trip,
                 of.count
             );
@@ -122,7 +125,7 @@ fn takeovers(deployment: &Deployment, runtime: &tokio::runtime::Runtime, bare: &
     }
 }
 
-/// Sum and count of a histogram, over all cores that live.
+/// Sum and count of a histogram, added up over all running cores.
 #[derive(Clone, Copy)]
 struct Sum {
     sum: f64,
@@ -130,7 +133,7 @@ struct Sum {
 }
 
 impl Sum {
-    /// `name`, or `name{labels}`.
+    /// Reads the metric `name`, which may include labels: `name{labels}`.
     async fn of(deployment: &Deployment, name: &str) -> Self {
         let (base, labels) = name
             .split_once('{')
@@ -163,8 +166,8 @@ impl std::ops::Sub for Sum {
     }
 }
 
-/// The control: a row is written and a fence is read, both at `QUORUM`, coordinated by the first
-/// region's server.
+/// The control. Writes a row and reads a fence, both at `QUORUM`, with the first region's server as
+/// coordinator.
 struct Bare {
     session: Session,
     append: PreparedStatement,
@@ -226,7 +229,7 @@ impl Bare {
         Arc::new(Self { session, append, fence, slot: AtomicI64::new(0) })
     }
 
-    /// So many pairs at a time, each followed by a rest.
+    /// Runs `at_once` concurrent loops of statement pairs, with a pause of `rest` after each pair.
     async fn round(self: &Arc<Self>, at_once: usize, rest: Duration) -> Pairs {
         let begun = Instant::now();
         let loops: Vec<_> = (0..at_once)

@@ -1,10 +1,11 @@
-//! Frames a second and CPU a frame: a channel of the mesh beside a bare TCP loop, in the same run
-//! on the same thread.
+//! Compares the throughput and CPU time per frame of a mesh channel with those of a bare TCP loop,
+//! in the same run and on the same thread.
 //!
-//! `cargo bench -p hearth-bench -- frames [frame bytes] [seconds a case]`
+//! `cargo run --release -p hearth-mesh --example frames_bench [frame bytes] [seconds per case]`
 //!
-//! Both ends run on one thread, so "a core" does all the work of both. The control writes the same
-//! length-delimited frames in the same batches on a loopback TCP connection, without encryption.
+//! Both ends run on one thread, so the results cover the work of both on a single CPU core. The
+//! baseline writes the same length-delimited frames in the same batches over an unencrypted
+//! loopback TCP connection.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,7 +21,7 @@ use crate::own_cpu_s;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Frames written before each flush.
+/// Numbers of frames written between flushes.
 const BATCHES: [u64; 3] = [1, 8, 64];
 
 pub(crate) fn run(args: &[String]) -> Result<(), Error> {
@@ -65,7 +66,7 @@ impl Outcome {
     }
 }
 
-/// Runs a sender and a receiver until the sender's time is over and the receiver has all.
+/// Runs a sender and a receiver until the sender finishes and the receiver has read every frame.
 async fn measure(
     sender: impl Future<Output = Result<u64, Error>> + Send + 'static,
     receiver: impl Future<Output = Result<u64, Error>> + Send + 'static,
@@ -132,7 +133,7 @@ impl Case {
                     buffer.extend_from_slice(&frame);
                 }
                 near.write_all(&buffer).await?;
-                // As in a server, others on this thread get their turn.
+                // Yield to the other tasks on this thread, as a server would.
                 tokio::task::yield_now().await;
                 sent += batch;
             }

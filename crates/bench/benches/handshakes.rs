@@ -1,5 +1,6 @@
-//! TLS handshakes a second of an edge, beside a bare accept loop over rustls: every one a full one,
-//! by clients that check nothing, so that they take little from what is measured.
+//! Measures an edge's TLS handshakes per second against a minimal rustls accept loop. Every
+//! handshake is a full handshake. The clients skip certificate verification, so that they take
+//! little CPU away from the server.
 
 use std::io::Write as _;
 use std::net::TcpListener;
@@ -38,7 +39,7 @@ pub(crate) fn run() {
         rows[1].push(round(edge, || cpu_s(pid)));
     }
     let control = median_of(&rows[0], |row| row.0);
-    for (name, row) in ["bare accept loop", "an edge"].iter().zip(&rows) {
+    for (name, row) in ["plain accept loop", "an edge"].iter().zip(&rows) {
         let rate = median_of(row, |row| row.0);
         println!(
             "  {name:<18} {rate:>7.0} handshakes/s ({:.2}x)  server CPU {:.0} us each",
@@ -48,7 +49,7 @@ pub(crate) fn run() {
     }
 }
 
-/// Handshakes a second, and microseconds of the server for each.
+/// Returns handshakes per second, and the server's CPU microseconds per handshake.
 #[allow(clippy::cast_precision_loss, reason = "far from 2^52")]
 fn round(server: &str, cpu_s: impl Fn() -> f64) -> (f64, f64) {
     let (config, done, over) = (tls::client(), AtomicU64::new(0), AtomicBool::new(false));
@@ -78,10 +79,11 @@ fn shake_hands(server: &str, config: &Arc<ClientConfig>) {
     let _ = wire.0.flush();
 }
 
-/// Accepts, shakes hands, waits for the client to go, in one thread.
+/// The control: a single thread that accepts a connection, completes the handshake and waits for
+/// the client to disconnect.
 struct Bare {
     addr: String,
-    /// Where the kernel says how much the thread has used.
+    /// Path of the thread's `stat` file in `/proc`, which reports its CPU time.
     stat: PathBuf,
 }
 
@@ -89,7 +91,7 @@ impl Bare {
     fn start(keys: &Path) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let addr = listener.local_addr().unwrap().to_string();
-        // A key and a certificate of the kind that the edge has.
+        // Use the same type of key and certificate as the edge.
         let chain = CertificateDer::from_pem_file(keys.join("edge-ca.pem")).unwrap();
         let key = PrivateKeyDer::from_pem_file(keys.join("edge-ca.key.pem")).unwrap();
         let config = ServerConfig::builder_with_provider(tls::provider())

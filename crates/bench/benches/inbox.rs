@@ -1,5 +1,6 @@
-//! The first page of an inbox of 10, 1,000 and 10,000 conversations, in turns: each with one
-//! message, then with so many that only their heads tell the order.
+//! Measures the first page of inboxes with 10, 1,000 and 10,000 conversations, in alternating
+//! rounds. Each conversation first has one message, then so many that the inbox order has to be
+//! derived from the conversation heads.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -17,9 +18,10 @@ use crate::{median, people};
 
 const SIZES: [usize; 3] = [10, 1_000, 10_000];
 const PAGE: usize = 50;
-/// Connections that make the conversations.
+/// Number of connections used to create the conversations.
 const MAKERS: usize = 16;
-/// Messages in a busy conversation: more than are told one by one.
+/// Number of messages in a busy conversation. It exceeds the number for which the inbox is notified
+/// individually.
 const BUSY: usize = 5;
 const ROUNDS: usize = 100;
 
@@ -65,7 +67,7 @@ struct User {
 }
 
 impl User {
-    /// In so many groups, each with a message.
+    /// Creates a user who belongs to `size` groups, each with one message.
     async fn with(edge: &str, dir: &Path, size: usize) -> Self {
         let token = people::token(dir, &format!("in-{size}"));
         let make = async |share: usize| {
@@ -85,7 +87,7 @@ impl User {
         user
     }
 
-    /// Sends these messages to each group, and waits until the inbox shows the last of them first.
+    /// Sends `messages` to each group, and waits until the inbox lists the most recent one first.
     async fn send(&mut self, edge: &str, messages: std::ops::Range<usize>) {
         let (head, token) = (messages.end, &self.token);
         let send = async |groups: &[String]| {
@@ -106,13 +108,16 @@ impl User {
             {
                 return;
             }
-            assert!(begun.elapsed() < Duration::from_secs(120), "the notes do not arrive");
+            assert!(
+                begun.elapsed() < Duration::from_secs(120),
+                "timed out waiting for the inbox updates"
+            );
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
 }
 
-/// One connection, for many requests.
+/// A persistent HTTP connection.
 struct Wire {
     sender: SendRequest<Full<Bytes>>,
     host: String,

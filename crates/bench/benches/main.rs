@@ -26,11 +26,12 @@
 //! | `presence` | presence traffic and delay among 200 edges, in virtual time |
 //! | `search` | the embedded search index, against bare tantivy |
 
-#![allow(clippy::unwrap_used, reason = "a benchmark that fails shall say where and stop")]
+#![allow(clippy::unwrap_used, reason = "a failing benchmark should panic at the point of failure")]
 #![allow(
     clippy::disallowed_types,
     clippy::disallowed_methods,
-    reason = "a load generator stands outside: bare sockets and threads, so that no runtime shows in the figures"
+    reason = "the load generator uses plain sockets and threads so that runtime overhead does not \
+     affect the results"
 )]
 
 mod append;
@@ -97,12 +98,12 @@ fn own_cpu_s() -> f64 {
     cpu_s(std::process::id())
 }
 
-/// CPU seconds that a process has used, user and system.
+/// Returns the CPU time (user and system) that a process has used, in seconds.
 fn cpu_s(pid: u32) -> f64 {
     cpu_s_of(Path::new(&format!("/proc/{pid}/stat")))
 }
 
-/// The same, from a file of the kernel, such as a thread's.
+/// Like [`cpu_s`], but reads the given `stat` file, such as that of a thread.
 fn cpu_s_of(stat: &Path) -> f64 {
     // Only Linux has this file.
     let Ok(stat) = std::fs::read_to_string(stat) else { return 0.0 };
@@ -119,7 +120,7 @@ fn median_of<T>(runs: &[T], figure: fn(&T) -> f64) -> f64 {
     median(runs.iter().map(figure).collect())
 }
 
-/// Describes this machine, for the record.
+/// Describes this machine for the benchmark output.
 fn machine() -> String {
     let run = |program: &str, args: &[&str]| {
         let output = Command::new(program)

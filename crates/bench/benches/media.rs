@@ -1,7 +1,8 @@
-//! Upload and download of one file. The control is the bare S3 server: one signed PUT and one signed
-//! GET. An upload through Hearth counts from its announcement until it is ready.
+//! Benchmarks the upload and download of one file. The control is one signed PUT and one signed GET
+//! sent directly to the S3 server. An upload through Hearth is timed from its announcement until
+//! the file is ready.
 //!
-//! `HEARTH_BENCH_MIB` sets the file's size.
+//! `HEARTH_BENCH_MIB` sets the file size.
 
 use std::time::Instant;
 
@@ -14,7 +15,7 @@ use crate::{machine, median_of};
 const REGION: &str = "eu-west";
 const ROUNDS: usize = 3;
 
-/// Seconds of an upload and of a download.
+/// Upload and download time, in seconds.
 type Times = (f64, f64);
 
 pub(crate) fn run() {
@@ -29,9 +30,9 @@ async fn measure() {
     let [bucket, folder] = meshes.each_ref().map(|mesh| User::new(mesh, REGION, "demo-eu", "ann"));
     let content = filler(mib << 20);
     let names =
-        ["bare S3 (control)", "presigned", "S3 through the edge", "folder through the edge"];
+        ["direct S3 (control)", "presigned", "S3 through the edge", "folder through the edge"];
     let mut rows = names.map(|name| (name, Vec::new()));
-    // Warms the JVM.
+    // Warm up the JVM.
     transfer(&bucket, "", &content).await;
     for _ in 0..ROUNDS {
         let (presigned, bare) = transfer(&bucket, "", &content).await;
@@ -55,7 +56,7 @@ async fn measure() {
     }
 }
 
-/// The times with all calls to Hearth, and those of the PUT and the GET alone.
+/// Returns the times including all calls to Hearth, and the times of the PUT and GET alone.
 async fn transfer(user: &User, query: &str, content: &[u8]) -> (Times, Times) {
     let ((id, upload), announce_s) = timed(user.announce(query, declared(content.len()))).await;
     let ((), put_s) = timed(put(&upload["url"], content)).await;

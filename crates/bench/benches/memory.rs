@@ -1,4 +1,5 @@
-//! What an edge gives back of its memory after bursts of clients that ask for much and read nothing.
+//! Measures how much memory an edge releases after bursts of clients that request large responses
+//! and never read them.
 
 use std::io::Write as _;
 use std::net::TcpStream;
@@ -16,14 +17,15 @@ const PAGES: usize = 600;
 const SYNCS: usize = 200;
 const MESSAGES: usize = 50;
 const BODY_BYTES: usize = 15_000;
-/// Clients read nothing for so long, and leave.
+/// Time for which the clients stay connected without reading.
 const BURST: Duration = Duration::from_secs(5);
-/// When memory is looked at after the last burst.
+/// Seconds after the last burst at which memory is sampled.
 const AFTER: [u64; 3] = [1, 10, 30];
 
 pub(crate) fn run() {
     println!(
-        "memory: {ROUNDS} bursts of {PAGES} pages of history and {SYNCS} syncs, 750 KB each, that nobody reads; {}",
+        "memory: {ROUNDS} bursts of {PAGES} history pages and {SYNCS} syncs, 750 KB each, \
+         never read; {}",
         crate::machine()
     );
     let mesh = Mesh::for_load("one-region");
@@ -57,7 +59,11 @@ pub(crate) fn run() {
         std::thread::sleep(Duration::from_secs(seconds).saturating_sub(ended.elapsed()));
         format!("{:.0} MiB after {seconds} s", mib(pid) - before)
     });
-    println!("  {before:.0} MiB before; {:.0} more at most; {}", most - before, after.join(", "));
+    println!(
+        "  {before:.0} MiB before; peak increase {:.0} MiB; {}",
+        most - before,
+        after.join(", ")
+    );
 }
 
 fn mib(pid: u32) -> f64 {

@@ -1,4 +1,4 @@
-//! Tokens and conversations for many users at once.
+//! Helpers that create tokens and conversations for many users.
 
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -7,7 +7,7 @@ use hearth_stories::http;
 use serde_json::json;
 use wire::{TenantId, UserId};
 
-/// Signs as `hearth token` does, without a process for each.
+/// Issues a token like `hearth token` does, without starting a process.
 pub(crate) fn token(dir: &Path, user: &str) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let issuer = auth::DevIssuer::load(&dir.join("keys")).unwrap();
@@ -15,7 +15,7 @@ pub(crate) fn token(dir: &Path, user: &str) -> String {
     issuer.issue(&tenant, &user, None, 86_400, u64::try_from(now.as_millis()).unwrap())
 }
 
-/// A group of `owner` and these members; its id.
+/// Creates a group with `owner` and `members`, and returns its id.
 pub(crate) fn group(base: &str, owner: &str, members: &[String]) -> String {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
@@ -33,17 +33,17 @@ pub(crate) fn group(base: &str, owner: &str, members: &[String]) -> String {
     })
 }
 
-/// The number of conversations that a user's own stream knows.
+/// Returns the number of conversations in a user's inbox.
 pub(crate) fn inbox(base: &str, token: &str) -> usize {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let inbox = runtime.block_on(http::get(base, "/v1/inbox", token));
     inbox.body["conversations"].as_array().map_or(0, Vec::len)
 }
 
-/// Waits until a user's own stream knows that many conversations.
+/// Waits until a user's inbox contains at least `conversations` entries.
 pub(crate) fn wait_for_inbox(base: &str, token: &str, conversations: usize) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(hearth_stories::eventually("the membership notes", || async {
+    runtime.block_on(hearth_stories::eventually("the conversations in the inbox", || async {
         let inbox = http::get(base, "/v1/inbox", token).await;
         (inbox.body["conversations"].as_array()?.len() >= conversations).then_some(())
     }));

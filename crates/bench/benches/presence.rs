@@ -1,21 +1,21 @@
-//! What presence costs at scale: the production rules and frames of 200 edges in 5 regions on
-//! virtual time, with 100,000 users who each are watched by 20 others, and of whom one in a hundred
-//! changes every second.
+//! Measures the cost of presence at scale by running the production rules and frames in virtual
+//! time. There are 200 edges in 5 regions and 100,000 users. Each user is watched by 20 others, and
+//! 1 % of the users change state every second.
 //!
-//! `cargo bench -p hearth-bench -- presence`
+//! `cargo run -p hearth-conversation --example presence`
 //!
-//! Prints the bytes per change and edge that wants it, and how late the edges hear. Counted is what
-//! travels between machines: frames with their length, and for every write one packet of QUIC.
-//! Streams are written as the edges do it: at once, then not again before their pace.
+//! Prints the bytes per change and subscribed edge, and the delivery latency. The bytes are those
+//! sent between machines: length-prefixed frames, plus one QUIC packet per write. As in the edge, a
+//! stream is written immediately and then at most once per pacing interval.
 //!
-//! The control hears the same changes in the same run, without hubs: each edge tells each other one
-//! that wants them, at the same pace, in the same frames.
+//! As a control, the same run also delivers the same changes without hubs. Each edge sends them
+//! directly to every subscribed edge, with the same pacing and frames.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 use conversation::presence::devices;
-use conversation::presence::hub::{News, StreamId};
+use conversation::presence::hub::{PresenceBatch, StreamId};
 use conversation::presence::{Devices, Hub, Presence, Subscription, TenantUser};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -25,34 +25,35 @@ use wire::{NodeId, RegionId, TenantId, UserId};
 const REGIONS: usize = 5;
 const EDGES: usize = 200;
 const USERS: usize = 100_000;
-/// Others whom a user watches.
+/// Number of users that each user watches.
 const WATCHED: usize = 20;
-/// Share of the users who change in a second.
+/// Fraction of the users who change state each second.
 const CHANGING: f64 = 0.01;
-/// One way, milliseconds.
+/// One-way latency, in milliseconds.
 const WITHIN_REGION_MS: u64 = 1;
 const BETWEEN_REGIONS_MS: u64 = 80;
-/// As in `edge::presence`.
+/// Pacing intervals, as in `edge::presence`.
 const PACE_MS: u64 = 50;
 const SPREAD_PACE_MS: u64 = 100;
-/// IP, UDP, QUIC with its tag, and the head of a stream's frame; half an acknowledgement.
+/// Overhead per packet: IP and UDP headers, QUIC header and tag, stream frame header, and half an
+/// acknowledgement.
 const PACKET_BYTES: usize = 28 + 11 + 16 + 8 + 22;
 const FRAME_HEAD_BYTES: usize = 4;
-/// Everybody comes and asks; then it is measured.
+/// Warm-up time in which all users connect and subscribe before the measurement starts.
 const SETTLE_MS: u64 = 8_000;
 const MEASURED_MS: u64 = 10_000;
 
-/// Who hears.
+/// The receiver of presence updates.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum At {
+enum Receiver {
     Edge(usize),
-    /// The hub of a region hears from the hub of another.
+    /// The hub of the first region, receiving from the hub of the second.
     Hub(usize, usize),
 }
 
 enum Message {
-    Asked(usize, StreamId, ToPresenceHub),
-    Answered(At, FromPresenceHub),
+    Request(usize, StreamId, ToPresenceHub),
+    Response(Receiver, FromPresenceHub),
 }
 
 struct Edge {
@@ -61,14 +62,14 @@ struct Edge {
 }
 
 #[derive(Default)]
-struct Counted {
+struct Traffic {
     bytes: usize,
     packets: usize,
     late_ms: Vec<u64>,
 }
 
-impl Counted {
-    /// One write: its frames in one packet, or in as many as they need.
+impl Traffic {
+    /// Counts one write, split into as many packets as its frames need.
     fn write(&mut self, frames_bytes: usize) {
         let packets = frames_bytes.div_ceil(1_200);
         self.bytes += frames_bytes + packets * PACKET_BYTES;
@@ -79,24 +80,28 @@ impl Counted {
         self.late_ms.sort_unstable();
         let (heard, bytes) = (self.late_ms.len(), self.bytes as f64);
         let at = |share: f64| self.late_ms[((heard - 1) as f64 * share) as usize];
-        println!("{name}: each change heard by {:.1} edges", heard as f64 / changes as f64);
-        println!("  {:.1} bytes a change and edge, {} packets", bytes / heard as f64, self.packets);
-        println!("  heard after {} ms (p50), {} ms (p99)", at(0.5), at(0.99));
+        println!("{name}: each change was delivered to {:.1} edges", heard as f64 / changes as f64);
+        println!(
+            "  {:.1} bytes per change and edge, {} packets",
+            bytes / heard as f64,
+            self.packets
+        );
+        println!("  delivered after {} ms (p50), {} ms (p99)", at(0.5), at(0.99));
     }
 }
 
-/// The control: a stream from each edge to each other one.
+/// The control: a direct stream between every pair of edges.
 #[derive(Default)]
 struct WithoutHubs {
     watching: HashMap<TenantUser, BTreeSet<usize>>,
-    /// By the edges at both ends: changes with their times.
+    /// Queued changes and their times, by sending and receiving edge.
     waiting: BTreeMap<(usize, usize), Vec<(u64, Presence)>>,
     ready: HashMap<(usize, usize), u64>,
-    counted: Counted,
+    counted: Traffic,
 }
 
 impl WithoutHubs {
-    fn tell(&mut self, from: usize, user: &TenantUser, (since_ms, how): (u64, Presence)) {
+    fn report_local(&mut self, from: usize, user: &TenantUser, (since_ms, how): (u64, Presence)) {
         for to in self.watching.get(user).into_iter().flatten() {
             self.waiting.entry((from, *to)).or_default().push((since_ms, how));
         }
@@ -113,7 +118,8 @@ impl WithoutHubs {
             let way_ms = if is_near { WITHIN_REGION_MS } else { BETWEEN_REGIONS_MS };
             counted.late_ms.extend(changes.iter().map(|(since, _)| now_ms + way_ms - since));
             if from != to {
-                // Each edge has asked about some ten thousand users, by number.
+                // Users are identified by subscription number, and each edge subscribes to about
+                // ten thousand.
                 let users = changes.iter().map(|(since, how)| (*since as u32 % 10_000, *how));
                 let frame = FromPresenceHub::Changed { users: users.collect(), privacy: vec![] };
                 counted.write(frame.to_bytes().len() + FRAME_HEAD_BYTES);
@@ -127,16 +133,16 @@ struct Mesh {
     now_ms: u64,
     edges: Vec<Edge>,
     hubs: Vec<Hub>,
-    /// What the hub of a region asks each other one.
+    /// The subscriptions of each region's hub at every other hub.
     between: BTreeMap<(usize, usize), Subscription>,
-    /// By stream: when it may be written again.
+    /// Earliest time at which each stream may be written again.
     ready: HashMap<(usize, StreamId, bool), u64>,
-    /// Streams for which a hub may have news.
+    /// Streams for which a hub may have pending updates.
     touched: BTreeSet<(usize, StreamId)>,
     flying: BTreeMap<(u64, u64), Message>,
     sent: u64,
     changed: HashMap<TenantUser, (u64, Presence)>,
-    counted: Counted,
+    counted: Traffic,
     control: WithoutHubs,
 }
 
@@ -148,19 +154,19 @@ fn user(n: usize) -> TenantUser {
     (TenantId::new("demo").unwrap(), UserId::new(format!("user-{n}")).unwrap())
 }
 
-/// The stream on which a hub hears an edge, or the hub of another region.
-fn stream(at: At) -> StreamId {
+/// Returns the stream on which a hub serves an edge or the hub of another region.
+fn stream(at: Receiver) -> StreamId {
     StreamId(match at {
-        At::Edge(edge) => edge as u64,
-        At::Hub(region, _) => (EDGES + region) as u64,
+        Receiver::Edge(edge) => edge as u64,
+        Receiver::Hub(region, _) => (EDGES + region) as u64,
     })
 }
 
-/// The inverse, at that hub.
-fn reader(hub: usize, stream: StreamId) -> At {
+/// Returns the peer on a stream of `hub`. This is the inverse of `stream`.
+fn reader(hub: usize, stream: StreamId) -> Receiver {
     match usize::try_from(stream.0).unwrap() {
-        edge if edge < EDGES => At::Edge(edge),
-        other => At::Hub(other - EDGES, hub),
+        edge if edge < EDGES => Receiver::Edge(edge),
+        other => Receiver::Hub(other - EDGES, hub),
     }
 }
 
@@ -171,12 +177,12 @@ impl Mesh {
         let mut between = BTreeMap::new();
         let node: NodeId = "r1/edge/1".parse().unwrap();
         for edge in 0..EDGES {
-            hubs[region_of(edge)].begin(stream(At::Edge(edge)), node.clone(), true);
+            hubs[region_of(edge)].begin(stream(Receiver::Edge(edge)), node.clone(), true);
         }
         for here in 0..REGIONS {
             hubs[here].settle(true);
             for there in (0..REGIONS).filter(|there| *there != here) {
-                hubs[there].begin(stream(At::Hub(here, there)), node.clone(), false);
+                hubs[there].begin(stream(Receiver::Hub(here, there)), node.clone(), false);
                 between.insert((here, there), Subscription::default());
             }
         }
@@ -190,21 +196,21 @@ impl Mesh {
             flying: BTreeMap::new(),
             sent: 0,
             changed: HashMap::new(),
-            counted: Counted::default(),
+            counted: Traffic::default(),
             control: WithoutHubs::default(),
         }
     }
 
-    fn is_ready(&self, hub: usize, at: At, to_hub: bool) -> bool {
+    fn is_ready(&self, hub: usize, at: Receiver, to_hub: bool) -> bool {
         self.ready.get(&(hub, stream(at), to_hub)).is_none_or(|ready| *ready <= self.now_ms)
     }
 
-    fn send(&mut self, hub: usize, at: At, messages: Vec<(Message, usize)>) {
-        let to_hub = matches!(messages.first(), Some((Message::Asked(..), _)));
+    fn send(&mut self, hub: usize, at: Receiver, messages: Vec<(Message, usize)>) {
+        let to_hub = matches!(messages.first(), Some((Message::Request(..), _)));
         let (pace_ms, way_ms) = match at {
-            At::Edge(_) if !to_hub => (SPREAD_PACE_MS, WITHIN_REGION_MS),
-            At::Edge(_) => (PACE_MS, WITHIN_REGION_MS),
-            At::Hub(..) => (PACE_MS, BETWEEN_REGIONS_MS),
+            Receiver::Edge(_) if !to_hub => (SPREAD_PACE_MS, WITHIN_REGION_MS),
+            Receiver::Edge(_) => (PACE_MS, WITHIN_REGION_MS),
+            Receiver::Hub(..) => (PACE_MS, BETWEEN_REGIONS_MS),
         };
         let bytes: usize = messages.iter().map(|(_, bytes)| bytes + FRAME_HEAD_BYTES).sum();
         self.counted.write(bytes);
@@ -215,10 +221,10 @@ impl Mesh {
         }
     }
 
-    fn ask(&mut self, hub: usize, at: At, frames: Vec<ToPresenceHub>) {
+    fn ask(&mut self, hub: usize, at: Receiver, frames: Vec<ToPresenceHub>) {
         let asked = frames.into_iter().map(|frame| {
             let bytes = frame.to_bytes().len();
-            (Message::Asked(hub, stream(at), frame), bytes)
+            (Message::Request(hub, stream(at), frame), bytes)
         });
         let asked: Vec<_> = asked.collect();
         if !asked.is_empty() {
@@ -228,23 +234,24 @@ impl Mesh {
 
     fn write(&mut self) {
         for edge in 0..EDGES {
-            let (hub, at) = (region_of(edge), At::Edge(edge));
+            let (hub, at) = (region_of(edge), Receiver::Edge(edge));
             if self.is_ready(hub, at, true) {
                 let Edge { devices, asked } = &mut self.edges[edge];
                 let due = devices.take_due(self.now_ms);
                 for (user, how, _) in &due {
                     if let Some((since, _)) = self.changed.get(user) {
-                        self.control.tell(edge, user, (*since, *how));
+                        self.control.report_local(edge, user, (*since, *how));
                     }
                 }
                 let mut told = due.into();
-                let tell = (!VecDeque::is_empty(&told)).then(|| devices::tell(&mut told, false));
-                let frames = tell.into_iter().chain(asked.frame()).collect();
+                let first_frame = (!VecDeque::is_empty(&told))
+                    .then(|| devices::next_report_frame(&mut told, false));
+                let frames = first_frame.into_iter().chain(asked.frame()).collect();
                 self.ask(hub, at, frames);
             }
         }
         for (here, there) in self.between.keys().copied().collect::<Vec<_>>() {
-            let at = At::Hub(here, there);
+            let at = Receiver::Hub(here, there);
             if self.is_ready(there, at, true) {
                 let frame = self.between.get_mut(&(here, there)).and_then(Subscription::frame);
                 self.ask(there, at, frame.into_iter().collect());
@@ -259,14 +266,15 @@ impl Mesh {
             if !self.is_ready(hub, at, false) {
                 continue;
             }
-            let News { users, privacy } = self.hubs[hub].news(to, PRESENCE_USERS_PER_FRAME);
+            let PresenceBatch { users, privacy } =
+                self.hubs[hub].updates(to, PRESENCE_USERS_PER_FRAME);
             if users.is_empty() {
                 self.touched.remove(&(hub, to));
                 continue;
             }
             let frame = FromPresenceHub::Changed { users, privacy };
             let bytes = frame.to_bytes().len();
-            self.send(hub, at, vec![(Message::Answered(at, frame), bytes)]);
+            self.send(hub, at, vec![(Message::Response(at, frame), bytes)]);
         }
     }
 
@@ -274,11 +282,11 @@ impl Mesh {
         while let Some(first) = self.flying.first_entry().filter(|next| next.key().0 <= self.now_ms)
         {
             match first.remove() {
-                Message::Asked(hub, from, frame) => self.asked(hub, from, frame),
-                Message::Answered(at, FromPresenceHub::Changed { users, .. }) => {
+                Message::Request(hub, from, frame) => self.asked(hub, from, frame),
+                Message::Response(at, FromPresenceHub::Changed { users, .. }) => {
                     self.heard(at, users)
                 }
-                Message::Answered(..) => unreachable!("hubs only tell changes"),
+                Message::Response(..) => unreachable!("hubs only send changes"),
             }
         }
     }
@@ -286,7 +294,9 @@ impl Mesh {
     fn asked(&mut self, hub: usize, from: StreamId, frame: ToPresenceHub) {
         match frame {
             ToPresenceHub::Update { users, .. } => {
-                users.into_iter().for_each(|(user, how)| self.hubs[hub].tell(from, user, how));
+                users
+                    .into_iter()
+                    .for_each(|(user, how)| self.hubs[hub].report_local(from, user, how));
             }
             ToPresenceHub::Watch { users } => {
                 let others = (0..REGIONS).filter(|other| *other != hub);
@@ -300,13 +310,13 @@ impl Mesh {
                     }
                 }
             }
-            _ => unreachable!("nobody leaves"),
+            _ => unreachable!("users never disconnect in this simulation"),
         }
     }
 
-    fn heard(&mut self, at: At, users: Vec<(u32, Presence)>) {
+    fn heard(&mut self, at: Receiver, users: Vec<(u32, Presence)>) {
         match at {
-            At::Edge(edge) => {
+            Receiver::Edge(edge) => {
                 for (number, how) in users {
                     let user = self.edges[edge].asked.user(number).unwrap();
                     if let Some((since, now)) = self.changed.get(user)
@@ -316,11 +326,11 @@ impl Mesh {
                     }
                 }
             }
-            At::Hub(here, there) => {
+            Receiver::Hub(here, there) => {
                 let asked = &self.between[&(here, there)];
                 for (number, how) in users {
                     let user = asked.user(number).unwrap();
-                    self.hubs[here].hear(RegionId(there as u16), user, how);
+                    self.hubs[here].report_remote(RegionId(there as u16), user, how);
                 }
             }
         }
@@ -351,8 +361,8 @@ pub(crate) fn run() {
         }
     }
     mesh.run_until(SETTLE_MS, |_| {});
-    println!("everybody came and asked: {} bytes a user", mesh.counted.bytes / USERS);
-    mesh.counted = Counted::default();
+    println!("connecting and subscribing: {} bytes per user", mesh.counted.bytes / USERS);
+    mesh.counted = Traffic::default();
     let mut states = vec![Presence::Online; USERS];
     let (mut changes, mut due) = (0, 0.0);
     let end_ms = SETTLE_MS + MEASURED_MS;
@@ -372,5 +382,5 @@ pub(crate) fn run() {
     mesh.run_until(end_ms + 2_000, |_| {});
     println!("{changes} changes; a round trip between regions takes {} ms", 2 * BETWEEN_REGIONS_MS);
     mesh.counted.print("with hubs", changes);
-    mesh.control.counted.print("control, each edge tells each other", changes);
+    mesh.control.counted.print("control, direct streams between edges", changes);
 }

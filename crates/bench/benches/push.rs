@@ -1,7 +1,8 @@
-//! Pushes to offline members, against a bare HTTP/2 client. Both send to one receiver over TLS.
+//! Benchmarks push notifications to offline members against a plain HTTP/2 client. Both send to the
+//! same receiver over TLS.
 //!
-//! Hearth's figure covers the whole process: lookups, the badge, and the commit of the budget.
-//! `HEARTH_BENCH_USERS` sets the number of users.
+//! Hearth's result covers the whole process, including lookups, badge counts and committing the
+//! notification budget. `HEARTH_BENCH_USERS` sets the number of users.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -19,10 +20,10 @@ use crate::{cpu_s, machine, own_cpu_s, people, tls};
 
 const ROUNDS: u64 = 3;
 const AT_ONCE: usize = 32;
-/// As long as Hearth's request.
+/// The control's request body, which has the same length as Hearth's.
 const BODY: [u8; 440] = [b'x'; 440];
 
-/// Pushes a second, and pushes a CPU second of the sender.
+/// Pushes per second, and pushes per CPU second of the sender.
 type Rates = [f64; 2];
 
 pub(crate) fn run() {
@@ -41,7 +42,8 @@ pub(crate) fn run() {
             http::request("PUT", &edge, "/v1/devices/phone/push", Some(&token), body.to_string());
         assert_eq!(put.await.unwrap().status, 204);
     };
-    // Returns the seconds from the first push to the last: the wait for a tick does not count.
+    // Returns the seconds from the first push to the last, which excludes the wait for the first
+    // tick.
     let round = async |round: u64| {
         let send = async |group: &String| {
             let body = json!({"conversation_id": group, "client_msg_id": format!("m{round}"), "body": "hi"});
@@ -53,7 +55,7 @@ pub(crate) fn run() {
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(stream::iter(&names).for_each_concurrent(AT_ONCE, &register));
-    // It fills the caches and opens the connections.
+    // A warm-up round fills the caches and opens the connections.
     runtime.block_on(round(0));
     let pid = mesh.pid();
     let before_s = cpu_s(pid);
@@ -63,7 +65,7 @@ pub(crate) fn run() {
     println!("push: {users} offline users in groups of 50, by FCM ({})", machine());
     for (n, unit) in ["pushes/s", "pushes/CPU s"].into_iter().enumerate() {
         println!(
-            "  {unit}: hearth {:.0}, bare h2 {:.0}, ratio {:.3}",
+            "  {unit}: hearth {:.0}, plain h2 {:.0}, ratio {:.3}",
             ours[n],
             bare[n],
             ours[n] / bare[n]

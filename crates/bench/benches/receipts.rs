@@ -1,5 +1,6 @@
-//! What reading costs: messages in one conversation with 100 readers, in turns without receipts and
-//! with them. Each reader says once a second how far they are, as the SDK does.
+//! Measures the cost of read receipts by sending messages to a conversation with 100 readers, in
+//! alternating rounds with and without receipts. Like the SDK, each reader sends one receipt per
+//! second.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +16,7 @@ const READERS: usize = 100;
 const SENDERS: usize = 16;
 const ROUNDS: usize = 4;
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Between two looks at all readers' sockets.
+/// Pause between two polls of all readers' sockets.
 const REST: Duration = Duration::from_millis(10);
 
 pub(crate) fn run() {
@@ -38,7 +39,8 @@ pub(crate) fn run() {
 
     let mut rows = [const { Vec::new() }; 2];
     for round in 0..2 * ROUNDS {
-        // Without, with, with, without, and so on: what gets slower with time meets both.
+        // The order without, with, with, without makes a gradual slowdown affect both variants
+        // equally.
         let with = usize::from(round % 4 == 1 || round % 4 == 2);
         says.store(with == 1, Ordering::Relaxed);
         rows[with].push(senders.round(|| cpu_s(mesh.pid())));
@@ -52,12 +54,13 @@ pub(crate) fn run() {
             median_of(row, |outcome| outcome.cpu_ms_per_1000),
         );
     }
-    println!("  with to without: {:.3}x", rates[1] / rates[0]);
+    println!("  ratio with/without: {:.3}x", rates[1] / rates[0]);
     drop(says);
     reading.join().unwrap();
 }
 
-/// Reads until nobody else holds `says`.
+/// Reads messages, and sends receipts while `send_receipts` is set. Returns when all other
+/// references to the flag have been dropped.
 fn read(mut wires: Vec<Wire>, conversation: &str, says: &Arc<AtomicBool>) {
     let mut seen = vec![(0, 0); wires.len()];
     let mut next = Instant::now();
@@ -80,7 +83,7 @@ fn read(mut wires: Vec<Wire>, conversation: &str, says: &Arc<AtomicBool>) {
     }
 }
 
-/// Of a message.
+/// Extracts the seq from a `message.new` frame.
 fn seq(text: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(text).ok()?;
     let (_, rest) = text.split_once("\"message.new\"")?.1.split_once("\"seq\":")?;

@@ -1,7 +1,8 @@
-//! How long a region that was away takes to catch up, and a store to open, by rows.
+//! Measures how long a region takes to catch up after an outage, and how long the store takes to
+//! open, for a given number of rows.
 //!
 //! ```text
-//! cargo bench -p hearth-bench -- repair [rows, default 100000]
+//! cargo run --release -p hearth-store --example repair_bench -- [rows, default 100000]
 //! ```
 
 use std::time::Instant;
@@ -55,7 +56,8 @@ pub(crate) async fn run(args: &[String]) -> Result<(), Box<dyn std::error::Error
     drop(embedded);
     let bytes: u64 = report.regions.iter().map(|region| region.checked_bytes).sum();
     println!(
-        "{missed} rows written in {filled:.2?}; caught up in {caught_up:.2?}; walked again in {walked:.2?}"
+        "{missed} rows written in {filled:.2?}; caught up in {caught_up:.2?}; compared \
+         again in {walked:.2?}"
     );
     println!("all three opened in {opened:.2?}, {bytes} bytes of tables checked");
     println!(

@@ -1,10 +1,12 @@
-//! The embedded index beside bare tantivy: messages a second, bytes a message, and the time of a query
-//! behind a filter of 200 conversations. The texts are the logs in `HEARTH_IRC_LOGS`, repeated.
+//! Compares the embedded index with plain tantivy: messages per second, bytes per message, and the
+//! latency of a query filtered to 200 conversations. The texts are the logs in `HEARTH_IRC_LOGS`,
+//! repeated as needed.
 //!
-//! `cargo bench -p hearth-bench -- search [MESSAGES]`
+//! `cargo run --release -p hearth-search --example speed [MESSAGES]`
 //!
-//! The control indexes text, conversation and time, and commits as often. It keeps no key, version,
-//! sender or stems. Neither side asks the owners of conversations, as a search over HTTP does.
+//! The baseline indexes text, conversation and time, and commits equally often. It stores no key,
+//! version, sender or stems. Unlike a search over HTTP, neither side queries the owners of
+//! conversations.
 
 use std::fs;
 use std::path::Path;
@@ -32,13 +34,13 @@ const QUERIES: usize = 1_000;
 const HITS: usize = 20;
 const ROWS: [&str; 8] = [
     "index, messages/s",
-    "bytes a message",
+    "bytes per message",
     "newest, p50 ms",
     "newest, p99 ms",
-    "newest, hits a query",
+    "newest, hits/query",
     "best, p50 ms",
     "best, p99 ms",
-    "best, hits a query",
+    "best, hits/query",
 ];
 
 #[tokio::main]
@@ -48,7 +50,7 @@ pub(crate) async fn run(args: &[String]) -> Result<()> {
     let group = |_| ConversationId { kind: ConversationKind::Group, shard, unique: rand::random() };
     let groups: Vec<_> = (0..CONVERSATIONS).map(group).collect();
     let documents = documents(&groups, count)?;
-    // Words are asked for as often as they are said.
+    // Query words are sampled in proportion to their frequency in the texts.
     let words = documents.iter().flat_map(|document| document.text.split(' '));
     let is_plain =
         |it: &&str| (3..20).contains(&it.len()) && it.bytes().all(|b| b.is_ascii_lowercase());
@@ -63,8 +65,8 @@ pub(crate) async fn run(args: &[String]) -> Result<()> {
 }
 
 fn documents(groups: &[ConversationId], count: usize) -> Result<Vec<Document>> {
-    let dir =
-        std::env::var("HEARTH_IRC_LOGS").map_err(|_| "set HEARTH_IRC_LOGS to the logs' folder")?;
+    let dir = std::env::var("HEARTH_IRC_LOGS")
+        .map_err(|_| "set HEARTH_IRC_LOGS to the directory that contains the logs")?;
     let mut logs = String::new();
     for file in fs::read_dir(dir)?.flatten() {
         if file.file_name().to_string_lossy().ends_with(".raw.txt") {

@@ -1,4 +1,4 @@
-//! A closed loop of senders, for the benchmarks that need a load: each has one message in flight.
+//! A closed-loop load generator for the benchmarks. Each sender has one message in flight.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -20,17 +20,18 @@ pub(crate) struct Outcome {
     pub(crate) cpu_ms_per_1000: f64,
 }
 
-/// Sessions of users, each in a group of its own.
+/// A set of sending sessions, by default each in its own group.
 pub(crate) struct Senders {
     wires: Vec<Wire>,
     conversations: Vec<String>,
     sent: u64,
-    /// Of the message with this number.
+    /// Generates the body of the n-th message.
     body: fn(u64) -> String,
 }
 
 impl Senders {
-    /// So many at one edge, whose keys are in `dir`.
+    /// Connects `count` senders to one edge. `dir` is the data directory that contains the signing
+    /// keys.
     pub(crate) fn new(dir: &Path, edge: &str, count: usize) -> Self {
         let (mut wires, mut conversations) = (Vec::new(), Vec::new());
         for n in 0..count {
@@ -43,7 +44,7 @@ impl Senders {
         Self { wires, conversations, sent: 0, body: |_| "x".repeat(BODY) }
     }
 
-    /// All in one conversation.
+    /// Creates senders that all write to one conversation.
     pub(crate) fn together(wires: Vec<Wire>, conversation: &str) -> Self {
         let conversations = vec![conversation.to_owned(); wires.len()];
         Self { wires, conversations, sent: 0, body: |_| "x".repeat(BODY) }
@@ -62,13 +63,14 @@ impl Senders {
         ));
     }
 
-    /// Each has one message on the way, until the round is over. `cpu_s` says how much the servers
-    /// have used.
+    /// Keeps one message per sender in flight until the round ends. `cpu_s` returns the CPU seconds
+    /// that the servers have used.
     pub(crate) fn round(&mut self, cpu_s: impl Fn() -> f64) -> Outcome {
         self.round_with_rests(Duration::ZERO, cpu_s)
     }
 
-    /// As [`Senders::round`]; between an acknowledgement and the next message all of them rest.
+    /// Like [`Senders::round`], but pauses all senders for `rest` between an acknowledgement and
+    /// the next message.
     pub(crate) fn round_with_rests(&mut self, rest: Duration, cpu_s: impl Fn() -> f64) -> Outcome {
         let mut poll = Poll::new().unwrap();
         let mut sent_at = vec![Instant::now(); self.wires.len()];
@@ -105,8 +107,8 @@ fn rested(rest: Duration) -> Instant {
     Instant::now()
 }
 
-/// Calls `on_readable` with a time to send at until the round is over, then without one until every
-/// answer is in.
+/// Calls `on_readable` with a send time until the round ends, then with `None` until all responses
+/// have arrived.
 fn measure(
     poll: &mut Poll,
     mut outstanding: usize,

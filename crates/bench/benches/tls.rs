@@ -1,4 +1,4 @@
-//! Clients over TLS that check no certificate: it is the server that is measured.
+//! TLS clients that skip certificate verification, because only the server is being measured.
 
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// Takes everybody for the server, and never returns with a ticket.
+/// Returns a client configuration that accepts any server certificate and never resumes a session.
 pub(crate) fn client() -> Arc<ClientConfig> {
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
@@ -27,7 +27,7 @@ pub(crate) fn client() -> Arc<ClientConfig> {
     Arc::new(config)
 }
 
-/// A connection whose handshake is done.
+/// A connection with a completed TLS handshake.
 pub(crate) struct TlsWire(pub(crate) StreamOwned<ClientConnection, TcpStream>);
 
 impl TlsWire {

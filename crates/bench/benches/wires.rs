@@ -1,19 +1,19 @@
-//! WebSocket clients by hand, as cheap as can be: on two cores the load generator takes from what
-//! it measures.
+//! A minimal hand-written WebSocket client. On a two-core machine the load generator competes with
+//! the server for CPU, so it has to be as cheap as possible.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 
 use mio::net::TcpStream;
 use mio::{Interest, Poll, Token};
 
-/// A connection that has been upgraded, in non-blocking mode.
+/// An upgraded WebSocket connection in non-blocking mode.
 pub(crate) struct Wire {
     pub(crate) stream: TcpStream,
     buffer: Vec<u8>,
 }
 
 impl Wire {
-    /// Upgrades and reads on until `hello` is there.
+    /// Upgrades the connection and waits for the `hello` frame.
     pub(crate) fn open(base: &str, token: &str) -> Self {
         let host = base.trim_start_matches("http://");
         let mut stream = std::net::TcpStream::connect(host).unwrap();
@@ -40,12 +40,12 @@ impl Wire {
         wire
     }
 
-    /// Tells `poll` to say, once each time, when there is something to read. Events carry `n`.
+    /// Registers the socket with `poll` for edge-triggered read events with token `n`.
     pub(crate) fn watch(&mut self, poll: &Poll, n: usize) {
         poll.registry().register(&mut self.stream, Token(n), Interest::READABLE).unwrap();
     }
 
-    /// One masked text frame, written at once.
+    /// Writes one masked text frame immediately.
     pub(crate) fn send(&mut self, text: &str) {
         let mut frame = Vec::with_capacity(text.len() + 14);
         frame.push(0x81);
@@ -56,7 +56,7 @@ impl Wire {
                 frame.extend(u16::try_from(n).unwrap().to_be_bytes());
             }
         }
-        // A mask of zeros leaves the text as it is (RFC 6455, 5.3, does not forbid it).
+        // An all-zero mask leaves the payload unchanged. RFC 6455, section 5.3, does not forbid it.
         frame.extend([0; 4]);
         frame.extend(text.as_bytes());
         let mut rest = frame.as_slice();
@@ -73,7 +73,7 @@ impl Wire {
         let mut chunk = [0; 16 * 1024];
         loop {
             match self.stream.read(&mut chunk) {
-                Ok(0) => panic!("the server closed"),
+                Ok(0) => panic!("the server closed the connection"),
                 Ok(n) => self.buffer.extend(&chunk[..n]),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return,
                 Err(error) => panic!("{error}"),
@@ -81,7 +81,7 @@ impl Wire {
         }
     }
 
-    /// Reads what is there and calls back for every whole text frame.
+    /// Reads the available bytes and calls `on_text` for each complete text frame.
     pub(crate) fn drain(&mut self, on_text: impl FnMut(&[u8])) {
         self.read_some();
         self.frames(on_text);
@@ -97,7 +97,7 @@ impl Wire {
             let (head, length) = match rest[1] & 0x7f {
                 126 if rest.len() >= 4 => (4, usize::from(u16::from_be_bytes([rest[2], rest[3]]))),
                 126 => break,
-                127 => panic!("no frame of ours is that long"),
+                127 => panic!("unexpected frame with a 64-bit length"),
                 n => (2, usize::from(n)),
             };
             if rest.len() < head + length {

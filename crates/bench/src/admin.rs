@@ -1,5 +1,5 @@
-//! What the admin listeners of the mesh know: round trips, counters and events. A listener that
-//! does not answer is left out.
+//! Reads round-trip times, counters and events from the mesh's admin listeners. A listener that
+//! does not respond is skipped.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,35 +9,35 @@ use client::http::Plain;
 use serde::Deserialize;
 use serde_json::Value;
 
-const ANSWER_WAIT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct AdminClient {
     http: Plain,
     urls: Vec<String>,
 }
 
-/// A line of the console's timeline.
+/// An event from the console's timeline.
 #[derive(Deserialize)]
 pub(super) struct Event {
     pub(super) at_ms: u64,
-    /// Who saw it.
+    /// The node that observed the event.
     pub(super) node: String,
     pub(super) kind: String,
     pub(super) region: Option<String>,
     pub(super) shard: Option<String>,
 }
 
-/// What the nodes have sent to each other.
+/// Counters of the traffic between nodes.
 #[derive(Clone, Copy)]
 pub(super) struct Traffic {
     pub(super) bytes_inside: f64,
     pub(super) bytes_across: f64,
-    /// Changes of conversations that the feed has sent to another region.
+    /// Number of conversation changes that the feed has sent to another region.
     pub(super) crossings: f64,
 }
 
 impl Traffic {
-    /// For each of so many messages since `before`.
+    /// Returns the traffic per message between the readings `before` and `now`.
     pub(super) fn each(now: Option<Self>, before: Option<Self>, messages: u64) -> Option<Self> {
         let (now, before) = now.zip(before).filter(|_| messages > 0)?;
         let each = |figure: fn(Self) -> f64| (figure(now) - figure(before)) / messages as f64;
@@ -54,7 +54,8 @@ impl AdminClient {
         Self { http: Plain::new(Arc::new(net::OsNet)), urls }
     }
 
-    /// Milliseconds between two regions, or inside one: of the fastest link, as QUIC measures it.
+    /// Returns the round-trip time in milliseconds for each pair of regions, and within each
+    /// region. Each value is the QUIC estimate for the fastest link.
     pub(super) async fn round_trips(&self) -> BTreeMap<(String, String), f64> {
         #[derive(Deserialize)]
         struct Status {
@@ -81,7 +82,8 @@ impl AdminClient {
     }
 
     pub(super) async fn traffic(&self) -> Option<Traffic> {
-        // Only `hearth up` lists a region's nodes. All its listeners show the counters of one process.
+        // Only `hearth up` lists a region's nodes. It is a single process, so all of its listeners
+        // report the same counters.
         let status: Value =
             serde_json::from_str(&self.get(self.urls.first()?, "/status").await?).ok()?;
         let processes = if status["nodes"].is_array() { 1 } else { self.urls.len() };
@@ -96,7 +98,7 @@ impl AdminClient {
         })
     }
 
-    /// Of the whole mesh, oldest first.
+    /// Returns the events of the whole mesh since `unix_ms`, oldest first.
     pub(super) async fn events_since(&self, unix_ms: u64) -> Option<Vec<Event>> {
         let text = self.get(self.urls.first()?, "/v1/mesh/events").await?;
         let events: Vec<Event> = serde_json::from_str(&text).ok()?;
@@ -105,12 +107,12 @@ impl AdminClient {
 
     async fn get(&self, url: &str, path: &str) -> Option<String> {
         let asked = self.http.call(http::Method::GET, url, path, "");
-        let (status, body) = tokio::time::timeout(ANSWER_WAIT, asked).await.ok()?.ok()?;
+        let (status, body) = tokio::time::timeout(RESPONSE_TIMEOUT, asked).await.ok()?.ok()?;
         status.is_success().then(|| String::from_utf8_lossy(&body).into_owned())
     }
 }
 
-/// Of the series of a metric that have a label of this value.
+/// Sums the series of metric `name` that have a label equal to `value`.
 fn sum(metrics: &str, name: &str, value: &str) -> f64 {
     let series = metrics.lines().filter_map(|line| line.strip_prefix(name)?.rsplit_once(' '));
     let wanted = series.filter(|(labels, _)| labels.split('"').any(|word| word == value));

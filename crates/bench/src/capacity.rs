@@ -1,5 +1,5 @@
-//! `hearth capacity`: what a deployment needs, from the unit costs that `hearth bench` measures.
-//! It is linear in all of them, and says what it assumes.
+//! `hearth capacity`: estimates the resources that a deployment needs from the unit costs measured
+//! by `hearth bench`. The model is linear in every cost, and the output lists its assumptions.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::within;
 
 const DAY_S: f64 = 86_400.0;
-/// The default of a zone's `log_days`.
+/// Default value of a zone's `log_days`.
 const LOG_DAYS: f64 = 14.0;
 
 /// Estimate the nodes, memory, disk and bandwidth that each region of a deployment needs
@@ -62,7 +62,7 @@ pub struct Options {
     json: bool,
 }
 
-/// Of one message, one delivery or one session.
+/// Unit costs per message, per delivery or per session.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 struct Costs {
     edge_cpu_us: f64,
@@ -75,7 +75,7 @@ struct Costs {
     log_bytes: f64,
 }
 
-/// As docs/growth.md has them.
+/// The built-in unit costs, measured with `hearth bench`.
 const MEASURED: Costs = Costs {
     edge_cpu_us: 36.0,
     core_cpu_us: 35.0,
@@ -87,7 +87,7 @@ const MEASURED: Costs = Costs {
     log_bytes: 185.0,
 };
 
-/// Of one region, while it stands in for a lost one.
+/// Requirements of one region while it also carries its share of a failed region's load.
 #[derive(Debug, PartialEq, Serialize)]
 struct Requirements {
     messages_per_s: f64,
@@ -97,24 +97,28 @@ struct Requirements {
     edges: f64,
     cores: f64,
     session_memory_gib: f64,
-    /// One copy; the store keeps as many as its replication factor.
+    /// Size of one replica. The store's replication factor determines the number of replicas.
     disk_tib: f64,
     egress_gbit_per_s: f64,
     ocean_gbit_per_s: f64,
 }
 
+/// Prints the estimate.
+///
 /// # Errors
-/// When a file of costs is not a result of `hearth bench`.
+/// Fails if a `--costs` file is not the output of `hearth bench`.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let mut costs = MEASURED;
     for file in &options.costs {
         let name = || file.display().to_string();
         for line in std::fs::read_to_string(file).with_context(name)?.lines() {
             let result = serde_json::from_str(line).unwrap_or_default();
-            let wrong = || format!("{} has no figures of throughput, fanout or idle", name());
+            let wrong = || {
+                format!("{} is not a result of the throughput, fanout or idle benchmark", name())
+            };
             costs.take(&result).with_context(wrong)?;
             if result["trusted"] != true {
-                out::note(format_args!("{}: that run is not to be trusted", name()));
+                out::note(format_args!("warning: {} comes from an unreliable run", name()));
             }
         }
     }
@@ -122,13 +126,14 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     if options.json {
         out::json(&serde_json::json!({"region": needs, "assumed": options, "costs": costs}))?;
     } else {
-        out::line(for_people(options, &costs, &needs))?;
+        out::line(to_text(options, &costs, &needs))?;
     }
     Ok(())
 }
 
 impl Costs {
-    /// From the last row of a result: the highest load, or the sessions over TLS.
+    /// Updates the costs from the last row of a benchmark result, which is the highest load or the
+    /// TLS measurement.
     fn take(&mut self, result: &Value) -> Option<()> {
         let row = result["rows"].as_array()?.last()?;
         let figure = |key: &str| row[key].as_f64().filter(|figure| *figure > 0.0);
@@ -156,7 +161,7 @@ fn needs(options: &Options, costs: &Costs) -> Requirements {
     let edge_cpus =
         messages_per_s * (costs.edge_cpu_us + options.receivers * costs.delivery_cpu_us) / 1e6;
     let core_cpus = messages_per_s * costs.core_cpu_us / 1e6;
-    // Two at least, so that one may fail.
+    // At least two nodes, so that one can fail.
     let nodes = |cpus: f64| (cpus / options.node_cpus / options.utilisation).ceil().max(2.0);
     let stored = costs.history_bytes * options.history_days + costs.log_bytes * LOG_DAYS;
     let gbit_per_s = |bytes: f64| messages_per_s * bytes * 8.0 / 1e9;
@@ -176,7 +181,7 @@ fn needs(options: &Options, costs: &Costs) -> Requirements {
     }
 }
 
-fn for_people(options: &Options, costs: &Costs, needs: &Requirements) -> String {
+fn to_text(options: &Options, costs: &Costs, needs: &Requirements) -> String {
     let Options {
         peak, online, receivers, regions, history_days, node_cpus, edge_sessions, ..
     } = options;
@@ -187,27 +192,29 @@ fn for_people(options: &Options, costs: &Costs, needs: &Requirements) -> String 
         needs;
     let (mean, percent) = (options.messages_per_day / DAY_S, options.utilisation * 100.0);
     let whom = match regions {
-        1 => "The one region needs".into(),
-        _ => format!("Each of {regions} regions needs, while another is lost"),
+        1 => "Requirements for a single region".into(),
+        _ => format!(
+            "Requirements for each of {regions} regions, allowing for the loss of one region"
+        ),
     };
     format!(
         "{whom}:
-  load      {messages_per_s:.0} messages a second, {sessions:.0} sessions
-  edges     {edges} nodes; {edge_cpus:.1} CPUs are busy
-  cores     {cores} nodes; {core_cpus:.1} CPUs are busy
-  memory    {session_memory_gib:.1} GiB for sessions, over all edges
-  disk      {disk_tib:.2} TiB for each copy in the store
+  load      {messages_per_s:.0} messages per second, {sessions:.0} sessions
+  edges     {edges} nodes, {edge_cpus:.1} CPUs in use
+  cores     {cores} nodes, {core_cpus:.1} CPUs in use
+  memory    {session_memory_gib:.1} GiB for sessions, across all edges
+  disk      {disk_tib:.2} TiB per store replica
   egress    {egress_gbit_per_s:.3} Gbit/s to clients
-  ocean     {ocean_gbit_per_s:.3} Gbit/s to other regions
+  WAN       {ocean_gbit_per_s:.3} Gbit/s to other regions
 
-Assumed:
-  {mean:.0} messages a second in all, {peak} times as many at the peak; {receivers} receivers, some in every region
-  {online} sessions a user, {edge_sessions} an edge; nodes of {node_cpus} CPUs, used to {percent:.0} %; {history_days} days of history
-  a message: {edge_cpu_us:.0} us at an edge, {core_cpu_us:.0} us in cores; {history_bytes:.0} bytes of history, {log_bytes:.0} of log, {crossing_bytes:.0} a crossing
-  a delivery: {delivery_cpu_us:.1} us, {delivery_bytes:.0} bytes; a session: {session_kib:.1} KiB
+Assumptions:
+  {mean:.0} messages per second on average, {peak} times that at peak; {receivers} receivers per message, spread over all regions
+  {online} sessions per user, {edge_sessions} per edge; {node_cpus} CPUs per node at {percent:.0} % utilisation; {history_days} days of history
+  per message: {edge_cpu_us:.0} us of edge CPU, {core_cpu_us:.0} us of core CPU; {history_bytes:.0} bytes of history, {log_bytes:.0} of log, {crossing_bytes:.0} per cross-region transfer
+  per delivery: {delivery_cpu_us:.1} us, {delivery_bytes:.0} bytes; per session: {session_kib:.1} KiB
 
-Left out: the servers of the store, the caches of the cores, reads, receipts, presence, and the services.
-The costs are those of a busy node on two cores. At a few hundred messages a second, each costs several times as much."
+Not included: database servers, core caches, reads, receipts, presence and services.
+The costs were measured on a busy node with two CPUs. At a few hundred messages per second, each message costs several times as much."
     )
 }
 
@@ -230,17 +237,21 @@ mod tests {
         let needs = needs(&options("--users 500e6 --messages-per-day 43.2e9 --peak 2"), &costs);
         assert_eq!((needs.messages_per_s, needs.sessions), (500_000.0, 50e6));
         assert_eq!((needs.edge_cpus, needs.core_cpus), (20.0, 50.0));
-        assert_eq!((needs.edges, needs.cores), (250.0, 7.0), "sessions decide the edges");
+        assert_eq!(
+            (needs.edges, needs.cores),
+            (250.0, 7.0),
+            "the session limit determines the number of edges"
+        );
     }
 
     #[test]
-    fn one_region_sends_nothing_across_and_has_a_spare_of_each_node() {
+    fn a_single_region_has_no_cross_region_traffic_and_a_spare_node_per_role() {
         let needs = needs(&options("--users 10 --messages-per-day 100 --regions 1"), &MEASURED);
         assert_eq!((needs.ocean_gbit_per_s, needs.edges, needs.cores), (0.0, 2.0, 2.0));
     }
 
     #[test]
-    fn a_result_replaces_the_costs_that_it_has_measured_and_no_others() {
+    fn a_benchmark_result_replaces_only_the_costs_it_measured() {
         let mut costs = MEASURED;
         let rows = json!([{"user_kib": 1, "kernel_kib": 1}, {"user_kib": 5, "kernel_kib": 4}]);
         assert_eq!(costs.take(&json!({"bench": "idle", "rows": rows})), Some(()));

@@ -1,5 +1,6 @@
-//! The bare server as the benchmarks see it: a process beside the mesh, on the same CPUs and the
-//! same disk, asked by the same generator.
+//! Starts and connects to the bare server, the baseline that benchmarks compare Hearth with. It
+//! runs as a separate process on the same CPUs and disk as the mesh, and is driven by the same load
+//! generator.
 
 pub(super) mod child;
 pub(super) mod server;
@@ -12,7 +13,7 @@ use super::Run;
 use super::sessions::{Login, Role, Sessions};
 use super::target::Target;
 
-/// Killed when dropped.
+/// A running bare server. The process is killed on drop.
 pub(super) struct BareServer {
     child: Child,
     url: String,
@@ -20,13 +21,14 @@ pub(super) struct BareServer {
 }
 
 impl BareServer {
-    /// It speaks TLS if the target does.
+    /// Starts the server, with TLS if the target uses TLS.
     pub(super) async fn start(run: &Run<'_>, target: &Target) -> anyhow::Result<Self> {
         let dir = target.local.as_ref().map_or_else(std::env::temp_dir, |local| local.dir.clone());
         let mut command = Child::command(run.common)?;
         command.args(["bench", "bare-server", "--dir"]).arg(dir);
         command.args(target.tenant().is_tls().then_some("--tls"));
-        let (child, line) = Child::start(command).await.context("the control did not start")?;
+        let (child, line) =
+            Child::start(command).await.context("failed to start the control server")?;
         let server::Ready { url, certificate } = serde_json::from_str(&line)?;
         let trust = certificate.map_or(Ok(Trust::system()), |pem| Trust::authorities(&pem))?;
         Ok(Self { child, url, trust })
@@ -36,7 +38,7 @@ impl BareServer {
         self.child.pid()
     }
 
-    /// Adds so many sessions.
+    /// Opens `count` sessions to the server and adds them to `sessions`.
     pub(super) async fn open(
         &self,
         sessions: &mut Sessions,

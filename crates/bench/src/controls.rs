@@ -1,5 +1,5 @@
-//! `controls`: what this machine takes for the parts of a message's way, without a mesh. One
-//! operation at a time; the far end of an echo is another thread.
+//! `controls`: measures each step of a message's path on this machine, without a mesh. Operations
+//! run one at a time, and the echo server runs on another thread.
 
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -49,7 +49,7 @@ enum Baseline {
 }
 
 impl Baseline {
-    /// Each after the one that it is compared with.
+    /// Ordered so that each baseline comes after the one it is compared with.
     const ALL: [Self; 5] = [Self::Tcp, Self::Tls, Self::Quic, Self::Sync, Self::Quorum];
 
     fn name(self) -> &'static str {
@@ -80,7 +80,7 @@ impl Baseline {
     }
 }
 
-/// `duration`: of each part. `far`: the runtime of the far ends.
+/// Measures each baseline for `duration`. The echo servers run on the `far` runtime.
 pub(super) async fn run(
     far: &Handle,
     duration: Duration,
@@ -88,7 +88,10 @@ pub(super) async fn run(
     report: &mut Report,
 ) -> anyhow::Result<()> {
     report.load(json!({"seconds": duration.as_secs_f64(), "bytes": BODY.len()}));
-    report.note("The echoes cross loopback. The statements are an append and a read of the fence, at two of three replicas of the embedded store, under TMPDIR.");
+    report.note(
+        "Echoes use the loopback interface. The quorum statements are an append and a fence \
+     read on two of three replicas of the embedded store, under TMPDIR.",
+    );
     let (mut measured, mut noise) = (Vec::<(Baseline, Samples)>::new(), None::<f64>);
     for part in Baseline::ALL {
         progress.step(part.name());
@@ -113,11 +116,12 @@ pub(super) async fn run(
     }
     report.control_spread(noise);
     let curves = measured.iter().map(|(part, times)| (part.name(), times));
-    report.plots.push(Plot::of_percentiles("One operation", curves));
+    report.plots.push(Plot::of_percentiles("Latency of one operation", curves));
     Ok(())
 }
 
-/// Times each of as many operations as fit. It yields between them, so that Ctrl-C is heard.
+/// Runs `operation` repeatedly for `duration` and times each call. Yields between calls so that
+/// Ctrl-C is handled.
 async fn repeat(
     duration: Duration,
     mut operation: impl AsyncFnMut() -> anyhow::Result<()>,
@@ -152,7 +156,7 @@ async fn tls(far: &Handle, duration: Duration) -> anyhow::Result<Samples> {
     ask(TlsConnector::from(Arc::new(client)).connect(name, near).await?, duration).await
 }
 
-/// Both ends of a connection. The second belongs to the far runtime.
+/// Returns both ends of a TCP connection. The second is registered with the `far` runtime.
 async fn sockets(far: &Handle) -> anyhow::Result<(Stream, Stream)> {
     let mut listener = far.spawn(OsNet.listen(LOOPBACK)).await??;
     let near = OsNet.connect(listener.local_addr()?).await?;
@@ -174,7 +178,7 @@ async fn ask(
     .await
 }
 
-/// Until the other end is gone.
+/// Echoes data until the peer disconnects.
 async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::io::Result<()> {
     let mut asked = [0; BODY.len()];
     loop {
@@ -184,7 +188,7 @@ async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::io::Res
     }
 }
 
-/// One stream between two nodes that do nothing else.
+/// Measures an echo on one QUIC stream between two otherwise idle nodes.
 async fn quic(far: &Handle, duration: Duration) -> anyhow::Result<Samples> {
     let authority = MeshCa::create()?;
     let start = |name: &str, runtime: &Handle| {
@@ -204,7 +208,7 @@ async fn quic(far: &Handle, duration: Duration) -> anyhow::Result<Samples> {
     });
     repeat(duration, async || {
         channel.send(BODY.into()).await?;
-        channel.recv().await?.map(drop).context("the far end has left")
+        channel.recv().await?.map(drop).context("the echo server disconnected")
     })
     .await
 }

@@ -1,5 +1,5 @@
-//! `failover`: a home is lost in the middle of an open loop. Writers and readers are in the other
-//! regions. The control is the same load before the loss.
+//! `failover`: takes a home region out of service during an open-loop load. Senders and receivers
+//! are in the other regions. The control is the same load before the failure.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,15 +23,15 @@ use super::{Run, warnings};
 
 const RATE: f64 = 100.0;
 const SECONDS: f64 = 16.0;
-/// An edge takes 64 unanswered frames of a session. At this rate a pause of 12 s fits into them.
+/// An edge allows 64 outstanding frames per session. At this rate, that covers a pause of 12 s.
 const RATE_PER_SENDER: f64 = 5.0;
 const WARM_UP: Duration = Duration::from_secs(2);
-/// Enough to meet most shards of the home.
+/// Enough groups to cover most of the home region's shards.
 const GROUPS: usize = 8;
-/// Nodes record their events once a second at most, and a console asks for them as often.
+/// Nodes record their events at most once per second, and a console polls at the same interval.
 const TIMELINE_LAG: Duration = Duration::from_millis(1_200);
-const TIMELINE_LOOKS: usize = 8;
-/// Of the plots.
+const TIMELINE_POLLS_MAX: usize = 8;
+/// Width of a time bucket in the plots, in seconds.
 const BUCKET_S: f64 = 0.25;
 
 const COLUMNS: &[Column] = &[
@@ -40,7 +40,7 @@ const COLUMNS: &[Column] = &[
     ("pause_ms", "pause ms"),
     ("detection_ms", "detection"),
     ("claim_ms", "claim"),
-    ("edge_ms", "edge hears"),
+    ("edge_ms", "claim to ack"),
     ("ratio_p50", "ratio"),
     ("p50_ms", "p50 after"),
     ("control_p50_ms", "p50 before"),
@@ -48,17 +48,18 @@ const COLUMNS: &[Column] = &[
     ("lost", "lost"),
 ];
 
-/// A region of the user's own mesh that the run takes away.
+/// A region of the user's local mesh that the benchmark takes out of service and must restore.
 pub(super) struct Outage {
     dir: PathBuf,
     region: String,
 }
 
 impl Outage {
-    /// None for a mesh that ends with the run, and for a move: nothing is to be restored then.
+    /// Returns `None` if nothing will need restoring, as with a temporary mesh or a move.
     ///
     /// # Errors
-    /// When a region is not up: somebody has taken it out, and it is not ours to bring back.
+    /// Fails if any region is not up. The user took that region out of service, so the benchmark
+    /// must not restore it.
     async fn plan(
         target: &Target,
         dir: &Path,
@@ -67,7 +68,11 @@ impl Outage {
     ) -> anyhow::Result<Option<Self>> {
         let regions = Control::open(dir)?.regions().await?;
         if let Some(out) = regions.iter().find(|it| it.state != RegionState::Up) {
-            bail!("{} is {}; failover needs all regions up", out.name, out.state);
+            bail!(
+                "{} is {}; the failover benchmark requires all regions to be up",
+                out.name,
+                out.state
+            );
         }
         let outage = || Self { dir: dir.to_owned(), region: region.to_owned() };
         Ok((how != FailureMode::Move && !target.is_own()).then(outage))
@@ -85,12 +90,13 @@ impl Outage {
             restored = restoring => restored.map(drop),
             signal = interrupts.next() => Err(signal.into()),
         };
-        restored
-            .with_context(|| format!("{region} may still be out: `hearth region restore {region}`"))
+        restored.with_context(|| {
+            format!("{region} may still be out of service; run `hearth region restore {region}`")
+        })
     }
 }
 
-/// An ack. Seconds since the loss; before it they are negative.
+/// An acknowledged send. Times are in seconds since the failure, and negative before it.
 struct Acked {
     from: usize,
     due_s: f64,
@@ -111,17 +117,20 @@ pub(super) async fn run(
     outage: &mut Option<Outage>,
 ) -> anyhow::Result<()> {
     let tenant = target.tenant();
-    let local = target
-        .local
-        .as_ref()
-        .context("failover takes a region away, and does so only on this machine")?;
+    let local = target.local.as_ref().context(
+        "the failover benchmark takes a region out of service, so it requires a mesh on \
+         this machine",
+    )?;
     ensure!(
         tenant.strongest() == Durability::MultiRegion,
-        "failover needs a zone of three regions"
+        "the failover benchmark requires a zone with at least three regions"
     );
     let named = |name| tenant.regions.iter().position(|region| region.name == name);
-    let home =
-        options.region.as_deref().map_or(Some(0), named).context("the zone has no such region")?;
+    let home = options
+        .region
+        .as_deref()
+        .map_or(Some(0), named)
+        .context("--region is not a region of the tenant's zone")?;
     let others: Vec<_> = (0..tenant.regions.len()).filter(|region| *region != home).collect();
     let (rate, duration) = (run.common.rate.unwrap_or(RATE), run.common.duration_or(SECONDS));
     let needed = tenant.senders_for(rate).max((rate / RATE_PER_SENDER) as usize);
@@ -135,7 +144,7 @@ pub(super) async fn run(
     let (control, name) = (Control::open(&local.dir)?, &tenant.regions[home].name);
     let planned = Outage::plan(target, &local.dir, name, options.how).await?;
 
-    run.progress.step("making groups and sessions");
+    run.progress.step("creating groups and sessions");
     let region_of = |user: usize| others[user % others.len()];
     let logins: Vec<_> =
         (0..senders + receivers).map(|it| tenant.login(it, region_of(it))).collect();
@@ -168,20 +177,20 @@ pub(super) async fn run(
     let acked: Vec<_> = acked.collect();
     let parts = match options.how {
         FailureMode::Kill => Phases::wait_for(&target.admins, name, &ids, lost_ms).await,
-        // A planned change goes shard by shard: it has no moments that all of them share.
+        // A planned change proceeds shard by shard, so there are no phases common to all shards.
         FailureMode::Drain | FailureMode::Move => Phases::default(),
     };
     report.check("failover", &outcome);
     for &from in &others {
         row(report, tenant, (from, home), &acked, parts, outcome.incomplete);
     }
-    report.note("The pause is the longest wait for an ack. Its parts end when the successor gives up the region's cores, when the last shard is claimed (seen within 100 ms), and with the ack.");
-    report.note("The ratio is p50 after the pause over p50 before it: the successor is elsewhere, and so is its quorum.");
+    add_notes(report);
     timeline(report, &acked, parts, &how);
     Ok(())
 }
 
-/// Groups at this home, and sessions of which the first ones write into all groups.
+/// Creates groups in region `home` and opens the sessions. The first `senders` sessions send to
+/// every group.
 async fn stage(
     tenant: &Tenant,
     home: usize,
@@ -194,7 +203,7 @@ async fn stage(
     let mut sessions = Sessions::new();
     sessions.open(&tenant.trust, &logins[..senders], Role::Sender).await?;
     sessions.open(&tenant.trust, &logins[senders..], Role::Receiver).await?;
-    // Senders and groups both take turns, so that no shard is without a send for long.
+    // Rotate through both senders and groups, so that no shard goes long without a send.
     let flow = |n: usize| {
         let sends = Sends::Messages(ids[(n + n / senders) % GROUPS].to_string());
         Flow { session: n % senders, sends, receivers }
@@ -220,24 +229,25 @@ async fn lose(
     }
 }
 
-/// Milliseconds since the loss.
+/// End times of the failover's phases, in milliseconds since the failure.
 #[derive(Clone, Copy, Default)]
 struct Phases {
-    /// The last claimant had given up the region's cores.
+    /// When the node that made the last claim declared the region's cores dead.
     detected: Option<f64>,
-    /// The last shard of the load had a new owner.
+    /// When the last shard under load got a new owner.
     claimed: Option<f64>,
 }
 
 impl Phases {
-    /// The timeline lags, and a load may end with the first ack after the pause.
+    /// Polls the timeline until it shows the claim. The timeline lags, and the load may end with
+    /// the first ack after the pause.
     async fn wait_for(
         admins: &AdminClient,
         region: &str,
         conversations: &[ConversationId],
         lost_ms: u64,
     ) -> Self {
-        for _ in 0..TIMELINE_LOOKS {
+        for _ in 0..TIMELINE_POLLS_MAX {
             tokio::time::sleep(TIMELINE_LAG).await;
             let events = admins.events_since(lost_ms).await.unwrap_or_default();
             let parts = Self::of(&events, region, conversations, lost_ms);
@@ -253,7 +263,8 @@ impl Phases {
         let mut claims =
             events.iter().filter(|it| it.kind == "shard.claimed" && shards.contains(&it.shard));
         let claim = claims.next_back();
-        // It claims when the cores are dead; the region's edges may be given up later.
+        // A node claims shards once the cores are declared dead. The region's edges may be declared
+        // dead later.
         let detection = events.iter().rfind(|it| {
             let is_before =
                 claim.is_some_and(|claim| claim.node == it.node && it.at_ms <= claim.at_ms);
@@ -281,7 +292,8 @@ fn row(
     let few = warnings::check_sample_count(before.len().min(after.len()));
     report.warn(few.map(|few| format!("before or after the pause, {few}")));
     let pause_ms = longest.map(|ack| ack.took.as_secs_f64() * 1e3);
-    // The claim is seen up to a look later than it happened, and so perhaps after the ack.
+    // The claim is recorded up to one polling interval after it happened, which may be after the
+    // ack.
     let claimed = claimed.map(|ms| ms.min(resumed_s * 1e3));
     let row = json!({
         "from": tenant.regions[from].name, "home": tenant.regions[home].name,
@@ -293,6 +305,18 @@ fn row(
         "ratio_p50": ratio(after.p50(), before.p50()),
     });
     report.row(COLUMNS, row);
+}
+
+fn add_notes(report: &mut Report) {
+    report.note(
+        "The pause is the longest wait for an ack. Its phases end when the successor declares \
+     the region's cores dead (detection), when the last shard is claimed (100 ms \
+     resolution), and when the ack arrives.",
+    );
+    report.note(
+        "The ratio is p50 after the pause divided by p50 before it. It reflects that the \
+     successor and its quorum are in a different location.",
+    );
 }
 
 fn timeline(report: &mut Report, acked: &[Acked], parts: Phases, how: &str) {
@@ -309,9 +333,9 @@ fn timeline(report: &mut Report, acked: &[Acked], parts: Phases, how: &str) {
         longest.keys().skip(1).map(|at| (middle(*at), counts.get(at).copied().unwrap_or(0.0)));
     let since = format!("seconds since the {how}");
     let plots = [
-        Plot::new("Send to ack, by the time of the send", &since, "ms")
-            .line("the longest", longest.iter().map(|(at, ms)| (middle(*at), *ms)).collect()),
-        Plot::new("Acks a second", &since, "a second").line("acked", rates.collect()),
+        Plot::new("Send to ack, by send time", &since, "ms")
+            .line("maximum", longest.iter().map(|(at, ms)| (middle(*at), *ms)).collect()),
+        Plot::new("Ack rate", &since, "acks per second").line("acked", rates.collect()),
     ];
     let marks = [(how, Some(0.0)), ("detected", parts.detected), ("claimed", parts.claimed)];
     for mut plot in plots {

@@ -1,5 +1,5 @@
-//! `fanout`: one sender, and many receivers in all regions. The control is a loop that writes the
-//! same bytes to as many sockets, one message at a time and without a disk.
+//! `fanout`: one sender and many receivers across all regions. The control is a loop that writes
+//! the same bytes to the same number of sockets, one message at a time and without disk I/O.
 
 use std::time::Duration;
 
@@ -20,9 +20,9 @@ const RECEIVERS: usize = 1_000;
 const SECONDS: f64 = 9.0;
 const ROUNDS: u32 = 3;
 const WARM_UP: Duration = Duration::from_millis(500);
-/// A closed loop sends up to this many a second.
+/// Highest rate that a closed loop is expected to reach, in messages per second.
 const CLOSED_RATE_MAX: f64 = 20_000.0;
-/// Beyond so many receivers, users have several sessions.
+/// Maximum number of receiving users. With more receivers, each user has several sessions.
 const MEMBERS_MAX: usize = wire::limits::GROUP_MEMBERS / 2;
 
 const COLUMNS: &[Column] = &[
@@ -37,14 +37,14 @@ const COLUMNS: &[Column] = &[
     ("spread_p50_ms", "first to last"),
     ("cpu_us", "CPU us"),
     ("control_cpu_us", "control"),
-    ("crossings", "crossings"),
-    ("bytes_per_crossing", "B a crossing"),
+    ("crossings", "transfers"),
+    ("bytes_per_crossing", "bytes/transfer"),
 ];
 
 struct Round {
     outcome: Outcome,
     deliveries: Samples,
-    /// For one delivery.
+    /// CPU time per delivery.
     cpu_us: Option<f64>,
 }
 
@@ -67,7 +67,7 @@ pub(super) async fn run(
     }));
 
     tenant.has_room_for(senders + receivers)?;
-    run.progress.step("making the group and its sessions");
+    run.progress.step("creating the group and its sessions");
     let members = 0..senders + receivers.min(MEMBERS_MAX);
     let group = Group { home: 0, durability: tenant.strongest(), owner: 0, members };
     let id = tenant.groups(&[group]).await?[0].to_string();
@@ -102,13 +102,22 @@ pub(super) async fn run(
     let sent = rounds.iter().map(|(ours, _)| ours.outcome.sent).sum();
     let traffic = Traffic::each(target.admins.traffic().await, before, sent);
     report.note(match rate {
-        Some(_) => "Messages were sent by the clock. The ratio is the control's time to its last receiver, over Hearth's.",
-        None => "The ratio is deliveries a second, over those of a raw send loop. CPU is for one delivery.",
+        Some(_) => {
+            "Messages were sent at a fixed rate. The ratio is the control's time to the last \
+         receiver divided by Hearth's."
+        }
+        None => {
+            "The ratio is Hearth's deliveries per second divided by those of a raw send loop. \
+         CPU time is per delivery."
+        }
     });
     if tenant.regions.len() > 1 {
-        report.note("The control has all its receivers on this machine: distances between regions count against Hearth.");
+        report.note(
+            "All of the control's receivers are on this machine, so latency between regions \
+         affects only Hearth.",
+        );
     }
-    tell(report, rounds, traffic, receivers, tenant.regions.len());
+    report_median_round(report, rounds, traffic, receivers, tenant.regions.len());
     Ok(())
 }
 
@@ -125,14 +134,14 @@ async fn round(run: &Run<'_>, load: &Load<'_>, sessions: &mut Sessions, pid: Opt
 }
 
 /// Reports the round with the median ratio.
-fn tell(
+fn report_median_round(
     report: &mut Report,
     mut rounds: Vec<(Round, Round)>,
     traffic: Option<Traffic>,
     receivers: usize,
     regions: usize,
 ) {
-    // In a closed loop this is the ratio of the rates (Little's law).
+    // In a closed loop, this equals the ratio of the rates (Little's law).
     let speed = |(ours, control): &(Round, Round)| {
         ratio(control.outcome.complete.mean(), ours.outcome.complete.mean())
     };

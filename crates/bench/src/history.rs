@@ -1,5 +1,5 @@
-//! `history`: what a send and a page cost while one conversation grows. The control is a short
-//! conversation of the same user, asked in turns with the long one.
+//! `history`: measures send and page latency as a conversation grows. The control is a short
+//! conversation of the same user. Requests alternate between the two.
 
 use std::time::{Duration, Instant};
 
@@ -17,15 +17,15 @@ use super::sessions::{Role, Sessions};
 use super::target::{Group, Target};
 use super::{Run, warnings};
 
-/// Each length is ten times the one before.
+/// Number of conversation lengths to measure. Each is ten times the previous length.
 const LENGTHS: u32 = 3;
 const RATE: f64 = 100.0;
 const SECONDS: f64 = 2.0;
-/// Half of what an edge takes of a session unanswered.
+/// Half of the outstanding frames that an edge allows per session.
 const FILL_WINDOW: usize = 32;
-/// Below this limit the conversation would take too long to fill.
+/// With a lower rate limit, filling the conversation would take too long.
 const FILL_RATE_MIN: f64 = 2_000.0;
-/// Keeps the pages below a user's pace.
+/// Keeps page requests below the per-user rate limit.
 const PAGE_PAUSE: Duration = Duration::from_millis(25);
 const WHAT: [&str; 3] = ["send to ack", "the newest page", "the oldest page"];
 
@@ -39,7 +39,7 @@ const COLUMNS: &[Column] = &[
     ("n", "n"),
 ];
 
-/// Of the long conversation, and of the short one.
+/// One value for the long conversation and one for the short conversation.
 type Pair<T> = [T; 2];
 
 pub(super) async fn run(
@@ -51,7 +51,8 @@ pub(super) async fn run(
     let tenant = target.tenant();
     ensure!(
         tenant.rate_of(1) >= FILL_RATE_MIN,
-        "the tenant's rate limit is too low to fill a conversation; --world starts a mesh without one"
+        "the tenant's rate limit is too low to fill a conversation; use --world to start a \
+         mesh without rate limits"
     );
     let (rate, duration) = (run.common.rate.unwrap_or(RATE), run.common.duration_or(SECONDS));
     report.load(
@@ -96,14 +97,17 @@ pub(super) async fn run(
         length += outcome.sent.div_ceil(2);
     }
     report.warn(warnings::check_sample_count(fewest));
-    report.note("A ratio is p50 in the long conversation over p50 in a short one. Pages are read again and again, so they come from the store's cache.");
-    let plot = Plot::new("p50, by the length of the history", "messages", "ms");
+    report.note(
+        "The ratio is p50 in the long conversation divided by p50 in a short one. The same \
+     pages are read repeatedly, so they come from the store's cache.",
+    );
+    let plot = Plot::new("p50 by history length", "messages", "ms");
     let plot = WHAT.iter().zip(lines).fold(plot, |plot, (what, line)| plot.line(what, line));
     report.plots.push(plot.logarithmic());
     Ok(())
 }
 
-/// Sends so many messages, unless some are not served. Returns how many it has sent.
+/// Sends `messages` messages, stopping early if any of them fails. Returns the number sent.
 async fn fill(
     run: &Run<'_>,
     sessions: &mut Sessions,

@@ -1,7 +1,7 @@
-//! `idle`: the memory of a session that has caught up and says nothing.
+//! `idle`: measures the memory used by a session that has synced and sends nothing.
 //!
-//! Sessions are opened in batches. The first batch also pays for all that is needed once, and may
-//! fit into memory that the set-up has freed. So only the growth after it counts.
+//! Sessions are opened in batches. The first batch also triggers one-time allocations, and may
+//! reuse memory freed after setup, so only the growth after that batch counts.
 
 use std::time::Duration;
 
@@ -19,12 +19,13 @@ use super::{Run, options, usage};
 
 const CONVERSATIONS: u16 = 20;
 const BATCHES: usize = 5;
-/// Sessions that catch up at once. More would measure the buffers of a storm, not idle sessions.
-const AT_ONCE: usize = 50;
-/// Memory has settled when it moves by less than so many KiB for so long.
-const STILL: (f64, Duration) = (64.0, Duration::from_millis(1_200));
+/// Number of sessions that sync concurrently. A higher value would measure the buffers of a
+/// reconnect storm instead of idle sessions.
+const CONCURRENT_SYNCS_MAX: usize = 50;
+/// Memory use has settled when it changes by less than this many KiB for this long.
+const SETTLE_THRESHOLD: (f64, Duration) = (64.0, Duration::from_millis(1_200));
 const SETTLE_MAX: Duration = Duration::from_secs(5);
-/// Fewer are lost in the allocator's steps.
+/// With fewer sessions, the growth is hidden by the allocator's granularity.
 const SESSIONS_MIN: usize = 1_000;
 const KIB_PER_GIB: f64 = 1024.0 * 1024.0;
 
@@ -37,10 +38,10 @@ const COLUMNS: &[Column] = &[
     ("control_user_kib", "control KiB"),
     ("kernel_kib", "kernel KiB"),
     ("control_kernel_kib", "control KiB"),
-    ("sessions_per_gib", "sessions a GiB"),
+    ("sessions_per_gib", "sessions/GiB"),
 ];
 
-/// After a batch.
+/// Memory use after a batch.
 #[derive(Clone, Copy)]
 struct Reading {
     sessions: f64,
@@ -54,9 +55,9 @@ pub(super) async fn run(
     target: &Target,
     report: &mut Report,
 ) -> anyhow::Result<()> {
-    let pid = target
-        .pid()
-        .context("idle reads the memory of the mesh, so that must run on this machine")?;
+    let pid = target.pid().context(
+        "the idle benchmark reads the mesh's memory use, so it requires a mesh on this machine",
+    )?;
     let crowd = Population::gather(run, options, CONVERSATIONS, target, report).await?;
     let (count, trust) = (crowd.logins.len(), &target.tenant().trust);
     let bare = BareServer::start(run, target).await?;
@@ -67,7 +68,7 @@ pub(super) async fn run(
         open += batch.len();
         run.progress.step(&format!("{open} of {count} sessions"));
         let before = usage::kernel_kib();
-        for some in batch.chunks(AT_ONCE) {
+        for some in batch.chunks(CONCURRENT_SYNCS_MAX) {
             let opened = sessions.open(trust, some, Role::Sender).await?;
             report.warn(crowd.sync(&quiet, &mut sessions, opened, None).await);
         }
@@ -80,13 +81,14 @@ pub(super) async fn run(
             break;
         }
     }
-    let few =
-        format!("too few samples: {open} sessions, and it needs {SESSIONS_MIN}; raise --receivers");
+    let few = format!(
+        "too few samples: {open} sessions, but {SESSIONS_MIN} are required; raise --receivers"
+    );
     report.warn((open < SESSIONS_MIN).then_some(few));
     let (user_kib, kernel_kib) =
         (slope(&ours, |it| it.process_kib), slope(&ours, |it| it.kernel_kib));
     let shrank = user_kib.is_none();
-    report.warn(shrank.then(|| "the memory of the mesh did not grow with its sessions".into()));
+    report.warn(shrank.then(|| "the mesh's memory use did not grow as sessions were added".into()));
     let control_kib = slope(&control, |it| it.process_kib);
     let row = json!({
         "transport": population::transport(target), "sessions": open, "users": crowd.users,
@@ -96,15 +98,18 @@ pub(super) async fn run(
         "sessions_per_gib": ratio(Some(KIB_PER_GIB), user_kib.zip(kernel_kib).map(|(a, b)| a + b)),
     });
     report.row(COLUMNS, row);
-    report.note("The control is a bare WebSocket server with the same library. The kernel's share is half of what the whole machine grew by: both ends of each socket are on it.");
-    let title = format!("Growth of the process, {}", population::transport(target));
+    report.note(
+        "The control is a bare WebSocket server that uses the same library. Kernel memory is \
+     half of the machine-wide growth, because both ends of each socket are on this machine.",
+    );
+    let title = format!("Process memory growth, {}", population::transport(target));
     let plot = Plot::new(&title, "sessions", "MiB");
     report.plots.push(plot.line("hearth", growth(&ours)).line("control", growth(&control)));
     Ok(())
 }
 
 impl Reading {
-    /// The kernel's figure sums up what it grew by during this server's own batches.
+    /// Takes a reading. The kernel figure accumulates only the growth during this server's batches.
     async fn take(
         pid: u32,
         sessions: usize,
@@ -121,17 +126,18 @@ impl Reading {
 async fn settled(pid: u32) -> Option<f64> {
     let begun = Instant::now();
     let (mut last, mut since) = (usage::resident_kib(pid)?, begun);
-    while since.elapsed() < STILL.1 && begun.elapsed() < SETTLE_MAX {
+    while since.elapsed() < SETTLE_THRESHOLD.1 && begun.elapsed() < SETTLE_MAX {
         sleep(Duration::from_millis(100)).await;
         let now = usage::resident_kib(pid)?;
-        if (now - last).abs() > STILL.0 {
+        if (now - last).abs() > SETTLE_THRESHOLD.0 {
             (last, since) = (now, Instant::now());
         }
     }
     usage::resident_kib(pid)
 }
 
-/// KiB a session, from the first reading to the last; none when noise has hidden the growth.
+/// Returns the growth in KiB per session from the first reading to the last, or `None` if noise hid
+/// the growth.
 fn slope(readings: &[Reading], figure: fn(&Reading) -> f64) -> Option<f64> {
     let (first, last) = (readings.first()?, readings.last()?);
     let grown = Some(figure(last) - figure(first)).filter(|kib| *kib > 0.0);

@@ -1,7 +1,9 @@
-//! `latency`: send to ack and send to deliver, for every way through the mesh.
+//! `latency`: measures the time from send to ack and from send to delivery for every route through
+//! the mesh.
 //!
-//! There is a group for each home, class and fence. Senders of every region write into all of them
-//! in turn, in one open loop, so every cell sees the same load and the same noise.
+//! There is one group for each combination of home region, durability and fence mode. Senders in
+//! every region send to all groups in turn, in a single open loop, so every route is measured under
+//! the same load and noise.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -24,9 +26,10 @@ use super::{Run, warnings};
 
 const RATE: f64 = 200.0;
 const SECONDS: f64 = 30.0;
-/// Every way is taken a few times: links open, and owners load the conversation.
+/// Long enough to use every route a few times, so that links are open and owners have loaded the
+/// conversations.
 const WARM_UP: Duration = Duration::from_secs(3);
-/// Sends before their order repeats.
+/// Number of sends before the shuffled order repeats.
 const SHUFFLED: usize = 8_192;
 
 const COLUMNS: &[Column] = &[
@@ -46,7 +49,7 @@ const COLUMNS: &[Column] = &[
     ("ack_p99_ms", "ack p99"),
 ];
 
-/// From a sender's region to a group.
+/// The route from a sender's region to a group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Route {
     tenant: usize,
@@ -57,18 +60,18 @@ struct Route {
 
 struct Times {
     ack: Samples,
-    /// By the receiver's region.
+    /// Delivery times, indexed by the receiver's region.
     deliver: Vec<Samples>,
 }
 
 #[derive(Default)]
 struct Workload {
     flows: Vec<Flow>,
-    /// Of each flow.
-    ways: Vec<Route>,
-    /// Of each session.
+    /// The route of each flow.
+    routes: Vec<Route>,
+    /// The region of each session.
     regions: Vec<usize>,
-    /// Each group, and its home.
+    /// Each group with its home region.
     groups: Vec<(ConversationId, usize)>,
 }
 
@@ -87,7 +90,7 @@ pub(super) async fn run(
     let duration = run.common.duration_or(SECONDS);
     report.load(json!({"rate": rate, "seconds": duration.as_secs_f64(), "senders": senders, "receivers": receivers}));
 
-    run.progress.step("making groups and sessions");
+    run.progress.step("creating groups and sessions");
     let (mut sessions, mut stage) = (Sessions::new(), Workload::default());
     for (at, tenant) in target.tenants.iter().enumerate() {
         stage.add(at, tenant, &mut sessions, senders, receivers).await?;
@@ -95,18 +98,24 @@ pub(super) async fn run(
     if options.reloaded {
         stage.reload(run, target, &mut sessions).await?;
     } else {
-        report.note("The groups are new. For groups that their owner has loaded from the store, see --reloaded.");
+        report.note(
+            "The groups are newly created. Use --reloaded to measure groups that their owner \
+         has loaded from the store.",
+        );
     }
     stage.shuffle();
     let survey = PathProbe::new(target, 0..regions).await?;
-    let before = survey.measure(run, &mut sessions).await.context("the control has no answer")?;
+    let before = survey
+        .measure(run, &mut sessions)
+        .await
+        .context("the control measurement got no response")?;
 
     let empty = || Times { ack: Samples::default(), deliver: vec![Samples::default(); regions] };
-    let mut times: BTreeMap<_, _> = stage.ways.iter().map(|way| (*way, empty())).collect();
+    let mut times: BTreeMap<_, _> = stage.routes.iter().map(|route| (*route, empty())).collect();
     let (pace, traffic) = (Pace::Open { rate }, target.admins.traffic().await);
     let load = Load { name: "latency", flows: &stage.flows, pace, warm_up: WARM_UP, duration };
     let outcome = load.run(run, &mut sessions, |sample| {
-        let times = times.get_mut(&stage.ways[sample.flow]).expect("every way has its times");
+        let times = times.get_mut(&stage.routes[sample.flow]).expect("every route has an entry");
         match sample.receiver {
             Some(session) => times.deliver[stage.regions[session]].record(sample.took),
             None => times.ack.record(sample.took),
@@ -124,14 +133,20 @@ pub(super) async fn run(
     report.note(survey.note());
     if first.strongest() == Durability::Region {
         report.note(
-            "There are no multi-region rows: they need the edges of three regions of one zone.",
+            "There are no multi-region rows, because they require edges in three regions of \
+             one zone.",
         );
     }
-    report.note("Times are milliseconds. A ratio is p50 over the control: the way, and one commit. In a row of fewer than 1,000 samples, p99.9 is the maximum.");
+    report.note(
+        "Times are in milliseconds. The ratio is p50 divided by the control, which is the \
+     route's network time plus one commit. In a row with fewer than 1,000 samples, p99.9 is \
+     the maximum.",
+    );
     if let Some(Traffic { crossings, .. }) = traffic {
         let least = regions - 1;
         report.note(format!(
-            "The feed took a message to another region {crossings:.2} times; {least} is the least."
+            "The feed made {crossings:.2} cross-region transfers per message; the minimum \
+             is {least}."
         ));
     }
     rows(report, target, &after.map_or(before.clone(), |after| before.min(&after)), &times);
@@ -140,7 +155,7 @@ pub(super) async fn run(
 }
 
 impl Workload {
-    /// The groups, sessions and flows of one tenant.
+    /// Creates the groups, sessions and flows for one tenant.
     async fn add(
         &mut self,
         at: usize,
@@ -168,13 +183,19 @@ impl Workload {
                     sends: Sends::Messages(id.to_string()),
                     receivers,
                 });
-                self.ways.push(Route { tenant: at, durability, home, from: self.regions[session] });
+                self.routes.push(Route {
+                    tenant: at,
+                    durability,
+                    home,
+                    from: self.regions[session],
+                });
             }
         }
         Ok(())
     }
 
-    /// Gives each group a past, and moves it away and back.
+    /// Gives each group some history, then moves it to another region and back, so that its owner
+    /// loads it from the store.
     async fn reload(
         &self,
         run: &Run<'_>,
@@ -183,12 +204,13 @@ impl Workload {
     ) -> anyhow::Result<()> {
         let regions = &target.tenant().regions;
         let local = target.local.as_ref().filter(|_| regions.len() > 1);
-        let control = Control::open(&local.context("--reloaded needs a second region")?.dir)?;
-        let (name, none) = ("writing into each group", Duration::ZERO);
+        let control =
+            Control::open(&local.context("--reloaded requires at least two regions")?.dir)?;
+        let (name, none) = ("sending to each group", Duration::ZERO);
         let load =
             Load { name, flows: &self.flows, pace: Pace::Once, warm_up: none, duration: none };
         load.run(run, sessions, drop).await;
-        run.progress.step("moving each group away and back");
+        run.progress.step("moving each group to another region and back");
         let moves = self.groups.iter().map(async |(id, home)| {
             control.move_conversation(id, &regions[(home + 1) % regions.len()].name).await?;
             control.move_conversation(id, &regions[*home].name).await
@@ -196,19 +218,19 @@ impl Workload {
         futures_util::future::try_join_all(moves).await.map(drop)
     }
 
-    /// Repeats the flows, each round in another order. In a fixed order some ways would always reach
-    /// their shard just after another's commit began, and others never.
+    /// Repeats the flows in a different order each round. With a fixed order, some routes would
+    /// always reach their shard just after another route's commit started, and others never would.
     fn shuffle(&mut self) {
         let rounds = SHUFFLED.div_ceil(self.flows.len());
         let mut order: Vec<_> = (0..rounds).flat_map(|_| 0..self.flows.len()).collect();
         let (mut turns, random) = (BTreeMap::<Route, usize>::new(), RandomState::new());
-        // Every way has its turn before any has a second one.
+        // Every route is used once before any route is used again.
         order.sort_by_cached_key(|&flow| {
-            let turn = *turns.entry(self.ways[flow]).and_modify(|turn| *turn += 1).or_default();
+            let turn = *turns.entry(self.routes[flow]).and_modify(|turn| *turn += 1).or_default();
             (turn, random.hash_one((turn, flow)))
         });
-        let taken = order.into_iter().map(|flow| (self.ways[flow], self.flows[flow].clone()));
-        (self.ways, self.flows) = taken.unzip();
+        let taken = order.into_iter().map(|flow| (self.routes[flow], self.flows[flow].clone()));
+        (self.routes, self.flows) = taken.unzip();
     }
 }
 
@@ -239,16 +261,17 @@ fn rows(report: &mut Report, target: &Target, path: &Path, times: &BTreeMap<Rout
     report.matrices.extend(matrices.into_values());
 }
 
-/// The percentiles of each class and fence, over all ways.
+/// Plots the percentiles for each durability and fence mode, across all routes.
 fn figures(report: &mut Report, target: &Target, times: &BTreeMap<Route, Times>) {
     let mut merged = BTreeMap::<_, [Samples; 2]>::new();
-    for (way, times) in times {
-        let name = format!("{}, fence {}", way.durability, target.tenants[way.tenant].fence());
+    for (route, times) in times {
+        let name = format!("{}, fence {}", route.durability, target.tenants[route.tenant].fence());
         let [deliver, ack] = merged.entry(name).or_default();
         times.deliver.iter().for_each(|samples| deliver.add(samples));
         ack.add(&times.ack);
     }
-    for (at, title) in ["Send to deliver, all ways", "Send to ack, all ways"].iter().enumerate() {
+    for (at, title) in ["Send to deliver, all routes", "Send to ack, all routes"].iter().enumerate()
+    {
         let curves = merged.iter().map(|(name, both)| (name.as_str(), &both[at]));
         report.plots.push(Plot::of_percentiles(title, curves));
     }

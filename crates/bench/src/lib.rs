@@ -59,31 +59,32 @@ use self::report::Report;
 use self::target::Source;
 use self::usage::CpuTicks;
 
-/// After Ctrl-C a benchmark has this long to put its figures into the report.
+/// Time that a benchmark has after Ctrl-C to add its results to the report.
 const INTERRUPT_GRACE: Duration = Duration::from_secs(3);
 
-/// What every benchmark works with.
+/// Context shared by all benchmarks.
 struct Run<'a> {
     common: &'a Common,
     progress: Progress,
-    /// Cancelled by Ctrl-C: loads end, and their figures so far are reported.
+    /// Cancelled by Ctrl-C. Running loads then stop, and their partial results are reported.
     stop: CancellationToken,
 }
 
 impl Run<'_> {
-    /// The same run, for loads that are too small to be shown.
+    /// Returns a copy that shows no progress, for loads that are too short to display.
     fn quietly(&self) -> Self {
         Self { common: self.common, progress: Progress::none(), stop: self.stop.clone() }
     }
 }
 
-/// Measures and reports. `commit` identifies this build in the report.
+/// Runs a benchmark and prints its report. `commit` identifies this build in the report.
 ///
 /// # Errors
-/// When the mesh cannot be reached or refuses the set-up, or the report cannot be written. A run
-/// that is not to be trusted is no error: its report says so.
+/// Fails if the mesh is unreachable or rejects the setup requests, or if the report cannot be
+/// written. An unreliable run is not an error; it is flagged in the report.
 pub fn run(options: Options, commit: &str) -> anyhow::Result<()> {
-    // One thread, so that the generator takes one core at most and its saturation is one number.
+    // A single thread limits the load generator to one CPU, so one number shows whether it is
+    // saturated.
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
     match options.command {
         Command::BareServer(options) => control::server::run(&options),
@@ -101,7 +102,8 @@ pub fn run(options: Options, commit: &str) -> anyhow::Result<()> {
     }
 }
 
-/// Finds out before the minutes of a run whether its report can be written, and listens for Ctrl-C.
+/// Checks that the report file is writable before a long run starts, and installs the signal
+/// handlers.
 fn prepare(output: &Output) -> anyhow::Result<Interrupts> {
     if let Some(file) = &output.report {
         let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
@@ -140,7 +142,7 @@ async fn measure_and_report(bench: &Bench, commit: &str) -> anyhow::Result<()> {
             outcome = &mut measuring => outcome,
             signal = interrupts.next() => {
                 run.stop.cancel();
-                // The signal is the reason for whatever fails now.
+                // Any error from here on is caused by the signal.
                 let _ = tokio::time::timeout(INTERRUPT_GRACE, measuring).await;
                 Err(signal.into())
             }
@@ -152,7 +154,7 @@ async fn measure_and_report(bench: &Bench, commit: &str) -> anyhow::Result<()> {
     };
     run.progress.finish();
     if let Err(error) = &outcome {
-        // Only one error is returned, and this one must not be lost.
+        // Only one error can be returned, so print the restore error here.
         restored.as_ref().err().into_iter().for_each(out::print_error);
         if report.is_empty() && !error.is::<Interrupted>() {
             return outcome;
@@ -204,15 +206,15 @@ fn write(output: &Output, report: &Report) -> anyhow::Result<()> {
     if let Some(file) = &output.report {
         std::fs::write(file, report.html()?)
             .with_context(|| format!("cannot write {}", file.display()))?;
-        out::note(format_args!("The report is in {}", file.display()));
+        out::note(format_args!("Report written to {}", file.display()));
     }
     Ok(())
 }
 
-/// The parser of an option that is a number within these bounds.
+/// Returns a parser for a numeric option in the range `min..=max`.
 fn within(min: f64, max: f64) -> impl Fn(&str) -> Result<f64, String> + Clone {
     move |text| {
         let number = text.parse().ok().filter(|number| (min..=max).contains(number));
-        number.ok_or_else(|| format!("a number from {min} to {max} is wanted"))
+        number.ok_or_else(|| format!("expected a number from {min} to {max}"))
     }
 }

@@ -1,7 +1,7 @@
-//! One load on open sessions: what is sent when, and how long each answer takes.
+//! Runs a load on open sessions: schedules the sends and times the responses.
 //!
-//! Every time is counted from the moment at which the send was due. So a stall of the mesh or of the
-//! generator shows in every send that it held up (no coordinated omission).
+//! Latency is measured from the time at which a send was scheduled. A stall in the mesh or the load
+//! generator therefore affects every send that it delayed, which avoids coordinated omission.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ops::Range;
@@ -13,60 +13,60 @@ use super::samples::Samples;
 use super::sessions::{Arrival, ArrivalKind, Sessions};
 use super::usage;
 
-/// Of every message.
+/// The body of every message.
 pub(super) const BODY: &str = "The quick brown fox jumps over the lazy dog, and the hearth keeps its order: \
     every message has one place, every member sees the same, and a region that dies takes nothing \
     with it. This text is as long as a longer line of a chat: 256 bytes, no more or less.";
-/// Sends without all their answers. When full, the load ends.
+/// Maximum number of sends awaiting a response or delivery. The load stops at this limit.
 const OUTSTANDING_MAX: usize = 500_000;
-/// After the last send, answers are waited for until none has come for this long.
-const QUIET: Duration = Duration::from_secs(15);
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// After the last send, the load waits for responses until none has arrived for this long.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A session that sends, again and again.
+/// A session and the frames that it sends repeatedly.
 #[derive(Clone)]
 pub(super) struct Flow {
     pub(super) session: usize,
     pub(super) sends: Sends,
-    /// How many receivers get each.
+    /// Number of receivers expected for each send.
     pub(super) receivers: usize,
 }
 
 #[derive(Clone)]
 pub(super) enum Sends {
-    /// Into this conversation.
+    /// Messages to this conversation.
     Messages(String),
     Pings,
-    /// Away and online in turn, as this user.
+    /// Presence changes of this user, alternating between away and online.
     Presence(String),
-    /// A frame of this type, with this payload.
+    /// Frames with this type and payload.
     Requests(&'static str, String),
 }
 
 #[derive(Clone, Copy)]
 pub(super) enum Pace {
-    /// So many a second, the flows in turn.
+    /// Open loop: `rate` sends per second, rotating through the flows.
     Open { rate: f64 },
-    /// So many in flight.
+    /// Closed loop: `window` sends in flight.
     Closed { window: usize },
-    /// Each flow once, all at the same time.
+    /// One send per flow, all at the same time.
     Once,
 }
 
 pub(super) struct Load<'a> {
-    /// For the progress bar.
+    /// Label for the progress bar.
     pub(super) name: &'a str,
     pub(super) flows: &'a [Flow],
     pub(super) pace: Pace,
-    /// What is due in this time is sent, and not counted.
+    /// Sends scheduled during the warm-up are made but not measured.
     pub(super) warm_up: Duration,
     pub(super) duration: Duration,
 }
 
-/// An answer or a delivery that counts.
+/// A measured response or delivery.
 pub(super) struct Sample {
     pub(super) flow: usize,
-    /// The session that got a delivery; none for the answer to the sender.
+    /// The session that received a delivery, or `None` for the response to the sender.
     pub(super) receiver: Option<usize>,
     pub(super) due: Instant,
     pub(super) took: Duration,
@@ -74,31 +74,33 @@ pub(super) struct Sample {
 
 #[derive(Default)]
 pub(super) struct Outcome {
-    /// With the warm-up.
+    /// Number of sends, including the warm-up.
     pub(super) sent: u64,
-    /// From a due time until the last answer or delivery of that send.
+    /// Time from a send's scheduled time to its last response or delivery.
     pub(super) complete: Samples,
-    /// From the first delivery of a send to its last.
+    /// Time from a send's first delivery to its last.
     pub(super) spread: Samples,
-    /// From a due time until the generator sent.
+    /// Time from a send's scheduled time until it was actually sent.
     pub(super) lateness: Samples,
-    /// By code.
+    /// Number of rejected sends, by error code.
     pub(super) refused: BTreeMap<String, u64>,
-    /// Sends of which an answer or a delivery never came.
+    /// Number of sends with a missing response or delivery.
     pub(super) incomplete: usize,
-    /// Arrivals at a session that had them already, while others still waited.
+    /// Number of duplicate arrivals at a session. Duplicates are detected only while the send is
+    /// still outstanding.
     pub(super) doubles: usize,
     pub(super) closed: usize,
-    /// Sends that became complete between the warm-up and the end, whenever they were due.
+    /// Number of sends that completed between the warm-up and the end, regardless of when they were
+    /// scheduled.
     pub(super) in_time: u64,
-    /// That time; shorter than planned when the run was stopped.
+    /// Length of the measured period. Shorter than planned if the run was stopped.
     pub(super) elapsed: Duration,
-    /// The generator's share of one core.
+    /// CPU use of the load generator, as a fraction of one CPU.
     pub(super) generator_cpu: Option<f64>,
 }
 
 impl Outcome {
-    /// Complete sends a second.
+    /// Returns the number of completed sends per second.
     pub(super) fn rate(&self) -> f64 {
         self.in_time as f64 / self.elapsed.as_secs_f64().max(f64::EPSILON)
     }
@@ -108,7 +110,7 @@ struct Outstanding {
     flow: usize,
     due: Instant,
     expected: usize,
-    /// By [`Sample::receiver`].
+    /// Arrivals so far, identified as in [`Sample::receiver`].
     arrived: HashSet<Option<usize>>,
     first_delivery: Option<Instant>,
 }
@@ -118,15 +120,17 @@ struct Running<'a> {
     sessions: &'a mut Sessions,
     counted: Range<Instant>,
     outstanding: HashMap<u64, Outstanding>,
-    /// The last change of presence of each user: such events carry no id.
+    /// Each user's latest presence change. Presence events carry no ID, so they are matched by
+    /// user.
     flips: HashMap<&'a str, (u64, bool)>,
-    /// The flows of a closed loop that may send next.
+    /// In a closed loop, the flows that may send next.
     turns: VecDeque<usize>,
     outcome: Outcome,
 }
 
 impl Load<'_> {
-    /// Sends until the time is over or the run is stopped, and then waits for what is on its way.
+    /// Sends until the duration has elapsed or the run is stopped, then waits for outstanding
+    /// responses.
     pub(super) async fn run(
         &self,
         run: &Run<'_>,
@@ -143,7 +147,7 @@ impl Load<'_> {
             Pace::Closed { .. } => {}
             Pace::Once => (0..self.flows.len()).for_each(|flow| running.send(flow, start)),
         }
-        let (mut look, mut heard) = (tokio::time::interval(LOOK_INTERVAL), start);
+        let (mut look, mut last_response) = (tokio::time::interval(POLL_INTERVAL), start);
         loop {
             let now = Instant::now();
             let is_full = running.outstanding.len() >= OUTSTANDING_MAX;
@@ -151,7 +155,8 @@ impl Load<'_> {
                 running.fill(window, now);
             }
             let is_sent = pacer.is_none() && now >= end;
-            let is_over = is_sent && (running.outstanding.is_empty() || now - heard > QUIET);
+            let is_over =
+                is_sent && (running.outstanding.is_empty() || now - last_response > DRAIN_TIMEOUT);
             if is_over || is_full || run.stop.is_cancelled() {
                 break;
             }
@@ -167,7 +172,7 @@ impl Load<'_> {
                 arrival = running.sessions.next() => {
                     let at = arrival.at;
                     if running.arrived(arrival, &mut observe) {
-                        heard = at;
+                        last_response = at;
                     }
                 }
                 _ = look.tick() => run.progress.at(start.elapsed()),
@@ -229,7 +234,7 @@ impl<'a> Running<'a> {
         }
     }
 
-    /// Whether it was waited for.
+    /// Records an arrival. Returns whether it was expected.
     fn arrived(&mut self, arrival: Arrival, observe: &mut impl FnMut(Sample)) -> bool {
         let Arrival { session, at, what } = arrival;
         let (number, receiver) = match what {
@@ -282,7 +287,7 @@ impl<'a> Running<'a> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_body_has_the_size_that_the_documents_say() {
+    fn the_message_body_has_the_documented_size() {
         assert_eq!(super::BODY.len(), 256);
     }
 }

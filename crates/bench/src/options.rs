@@ -1,4 +1,4 @@
-//! The command line of `hearth bench`.
+//! Command-line options of `hearth bench`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -241,13 +241,13 @@ pub(super) enum FailureMode {
     Move,
 }
 
-/// What a benchmark wants of a mesh of its own, where the options are silent.
+/// A benchmark's default settings for a temporary mesh. Command-line options override them.
 #[derive(Clone, Copy)]
 pub(super) struct MeshDefaults {
     pub(super) world: &'static str,
     pub(super) wan: bool,
     pub(super) fences: &'static [&'static str],
-    /// Whether the edges speak TLS, for each mesh that is started.
+    /// One entry per mesh to start: whether its edges use TLS.
     pub(super) transports: &'static [bool],
 }
 
@@ -311,11 +311,12 @@ impl Common {
     }
 }
 
-/// Without a user or a password: nothing would send them, and the report shows the command.
+/// Parses a base URL. Credentials are rejected, because they would never be sent and the report
+/// includes the command line.
 fn base_url(text: &str) -> Result<String, &'static str> {
     let host = text.strip_prefix("http://").or(text.strip_prefix("https://"));
     match host.is_some_and(|host| !host.is_empty() && !host.contains('@')) {
         true => Ok(text.trim_end_matches('/').to_owned()),
-        false => Err("http://HOST:PORT or https://HOST:PORT is wanted"),
+        false => Err("expected http://HOST:PORT or https://HOST:PORT"),
     }
 }

@@ -1,16 +1,17 @@
-//! The clock of an open loop. Timers of the runtime round to a millisecond, so a thread keeps it.
+//! Schedules the sends of an open loop. It uses a dedicated thread, because the runtime's timers
+//! have only millisecond resolution.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
-/// At high rates one tick serves several sends: a wake costs more than it is worth.
+/// Minimum interval between ticks. At high rates, one tick releases several sends to save wakeups.
 const TICK_MIN: Duration = Duration::from_micros(250);
-/// The thread notices within this that nobody listens any more.
-const NAP_MAX: Duration = Duration::from_millis(100);
+/// Maximum sleep time, which bounds how long the thread outlives its pacer.
+const SLEEP_MAX: Duration = Duration::from_millis(100);
 
-/// Send number `n` is due at `start + n / rate`, whatever became of those before it.
+/// Schedules send number `n` at `start + n / rate`, regardless of the outcome of earlier sends.
 pub(super) struct Pacer {
     schedule: Schedule,
     taken: u64,
@@ -41,13 +42,13 @@ impl Pacer {
             while let Some(()) = listener.upgrade().map(|tick| tick.notify_one()) {
                 let now = Instant::now();
                 let nap = schedule.first_after(now).saturating_duration_since(now);
-                std::thread::park_timeout(nap.clamp(TICK_MIN, NAP_MAX));
+                std::thread::park_timeout(nap.clamp(TICK_MIN, SLEEP_MAX));
             }
         });
         Self { schedule, taken: 0, tick }
     }
 
-    /// Waits until the next send is due, and says when that was. Cancel safe.
+    /// Waits until the next send is due and returns its scheduled time. Cancel safe.
     pub(super) async fn next(&mut self) -> Instant {
         let due = self.schedule.due(self.taken);
         while Instant::now() < due {
@@ -63,7 +64,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn sends_that_a_stall_held_up_keep_their_due_times() {
+    async fn sends_delayed_by_a_stall_keep_their_scheduled_times() {
         let start = Instant::now() - Duration::from_secs(1);
         let mut pacer = Pacer::start(start, 4.0);
         for quarter in 0..6 {

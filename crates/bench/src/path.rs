@@ -1,5 +1,5 @@
-//! The control of a latency: what the way itself takes. It is put together from bare round trips
-//! and a bare `fdatasync`, measured before the load and after it.
+//! The control for latency benchmarks: the time that a route takes without Hearth's overhead. It is
+//! computed from raw round trips and a raw `fdatasync`, measured before and after the load.
 
 use std::io::Write as _;
 use std::time::{Duration, Instant};
@@ -12,35 +12,36 @@ use super::samples::{Samples, median};
 use super::sessions::Sessions;
 use super::target::{Group, Target, Tenant};
 
-/// A second and region; below a user's limit of frames.
+/// Pings per second per region. This is below the per-user frame rate limit.
 const PING_RATE: f64 = 25.0;
 const PING_TIME: Duration = Duration::from_millis(1_200);
 const SYNCS: usize = 60;
-/// A disk that was idle takes longer, and under a light load it is.
+/// Pause between syncs. An idle disk syncs more slowly, and the disk is idle under a light load.
 const SYNC_PAUSE: Duration = Duration::from_millis(5);
 const READS: usize = 5;
 
-/// Milliseconds. Regions are numbered as the tenant's.
+/// Measured times in milliseconds. Regions are indexed in the tenant's order.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Path {
-    /// The round trip from the generator to an edge of each region.
+    /// Round-trip time from the load generator to an edge in each region.
     edge: Vec<f64>,
-    /// The round trip from one region to another, or between two nodes of one.
+    /// Round-trip time between two regions, or between two nodes in one region.
     link: Vec<Vec<f64>>,
-    /// One `fdatasync` on the disk of the mesh; zero for a deployment, whose disks are elsewhere.
+    /// Time of one `fdatasync` on the mesh's disk. Zero for a deployment, whose disks are remote.
     sync: f64,
 }
 
-/// Measures the path again and again.
+/// Takes repeated measurements of a [`Path`].
 pub(super) struct PathProbe<'a> {
     target: &'a Target,
     pings: Vec<Flow>,
-    /// Where no admin listener knows the round trips: a group at home in each region.
+    /// One group homed in each region, used to estimate round-trip times when no admin listener
+    /// reports them.
     groups: Option<Vec<ConversationId>>,
 }
 
 impl<'a> PathProbe<'a> {
-    /// `sessions`: one in each region, in their order.
+    /// Creates a probe. `sessions` must yield one session per region, in region order.
     pub(super) async fn new(
         target: &'a Target,
         sessions: impl Iterator<Item = usize>,
@@ -48,7 +49,7 @@ impl<'a> PathProbe<'a> {
         let tenant = target.tenant();
         let pings = sessions.map(|session| Flow { session, sends: Sends::Pings, receivers: 0 });
         let mut groups = None;
-        if target.local.is_none() && told_links(target).await.is_none() {
+        if target.local.is_none() && reported_links(target).await.is_none() {
             let homes = 0..tenant.regions.len();
             let group =
                 |home| Group { home, durability: Durability::Region, owner: 0, members: 0..1 };
@@ -57,22 +58,23 @@ impl<'a> PathProbe<'a> {
         Ok(Self { target, pings: pings.take(tenant.regions.len()).collect(), groups })
     }
 
-    /// What a reader must know about this control.
+    /// Returns a note for the report that explains how this control was measured.
     pub(super) fn note(&self) -> &'static str {
         match (&self.groups, &self.target.local) {
             (Some(_), _) => {
-                "Without --admin the round trips between regions are those of Hearth's own reads. \
-                 The control leaves out the time of the store's disks."
+                "Without --admin, round-trip times between regions are estimated from \
+                 Hearth's own reads. The control excludes the store's disk time."
             }
-            (None, None) => "The control leaves out the time of the store's disks.",
+            (None, None) => "The control excludes the store's disk time.",
             (None, Some(_)) => {
-                "The control is made of pings of the edges, the round trips that QUIC measures \
-                 between regions, and a bare fdatasync on the same disk."
+                "The control combines pings to the edges, QUIC's round-trip estimates \
+                 between regions, and a raw fdatasync on the same disk."
             }
         }
     }
 
-    /// None when the run is stopped, or a part of the mesh does not answer.
+    /// Measures the path. Returns `None` if the run is stopped or part of the mesh does not
+    /// respond.
     pub(super) async fn measure(&self, run: &Run<'_>, sessions: &mut Sessions) -> Option<Path> {
         let mut pongs = vec![Samples::default(); self.pings.len()];
         let load = Load {
@@ -86,7 +88,7 @@ impl<'a> PathProbe<'a> {
         let edge = pongs.iter().map(Samples::p50).collect::<Option<Vec<_>>>()?;
         let link = match &self.groups {
             Some(groups) => read_links(self.target.tenant(), groups).await?,
-            None => told_links(self.target).await?,
+            None => reported_links(self.target).await?,
         };
         let sync = match &self.target.local {
             Some(local) => bare_sync(&local.dir).await?,
@@ -97,12 +99,13 @@ impl<'a> PathProbe<'a> {
 }
 
 impl Path {
-    /// From a client to another, past a region. A sender's ack goes to their own.
+    /// Returns the one-way time between two clients through region `via`. For an ack, `to` is the
+    /// sender's region.
     pub(super) fn one_way(&self, from: usize, via: usize, to: usize) -> f64 {
         (self.edge[from] + self.link[from][via] + self.link[via][to] + self.edge[to]) / 2.0
     }
 
-    /// From a client to another, from edge to edge.
+    /// Returns the one-way time between two clients, directly from edge to edge.
     pub(super) fn direct(&self, from: usize, to: usize) -> f64 {
         let between = if from == to { 0.0 } else { self.link[from][to] };
         (self.edge[from] + between + self.edge[to]) / 2.0
@@ -112,7 +115,8 @@ impl Path {
         self.link[from][to]
     }
 
-    /// An append at the quorum of the class, and a read of the fence there unless a lease holds.
+    /// Returns the time of a commit: an append to the quorum that `durability` requires, plus a
+    /// fence read from that quorum unless the owner holds a lease.
     pub(super) fn commit(&self, home: usize, durability: Durability, is_leased: bool) -> f64 {
         let quorum = match durability {
             Durability::Region => 0.0,
@@ -126,7 +130,8 @@ impl Path {
         self.sync + quorum * if is_leased { 1.0 } else { 2.0 }
     }
 
-    /// The lower of two measurements in each part: noise then makes a ratio worse, never better.
+    /// Returns the lower of two measurements for each component, so that noise can only make a
+    /// ratio worse.
     pub(super) fn min(&self, other: &Self) -> Self {
         let lower =
             |(a, b): (&Vec<f64>, &Vec<f64>)| a.iter().zip(b).map(|(a, b)| a.min(*b)).collect();
@@ -137,8 +142,9 @@ impl Path {
         }
     }
 
-    /// How much two measurements differ, as a share of the mean way. On loopback a tenth of a
-    /// millisecond is no instability, so the way counts as two milliseconds at least.
+    /// Returns the difference between two measurements as a fraction of the mean route time. The
+    /// mean is taken to be at least 2 ms, because a difference of 0.1 ms on loopback does not
+    /// indicate instability.
     pub(super) fn spread(&self, other: &Self) -> f64 {
         let mean = |path: &Self| {
             let regions = 0..path.edge.len();
@@ -150,7 +156,7 @@ impl Path {
     }
 }
 
-async fn told_links(target: &Target) -> Option<Vec<Vec<f64>>> {
+async fn reported_links(target: &Target) -> Option<Vec<Vec<f64>>> {
     let (trips, regions) = (target.admins.round_trips().await, &target.tenant().regions);
     let from = |a: &String| {
         regions.iter().map(|b| trips.get(&(a.clone(), b.name.clone())).copied()).collect()
@@ -158,7 +164,8 @@ async fn told_links(target: &Target) -> Option<Vec<Vec<f64>>> {
     regions.iter().map(|a| from(&a.name)).collect()
 }
 
-/// How much longer an edge takes to read a group of another region than one of its own.
+/// Estimates round-trip times from how much longer an edge takes to read a group in another region
+/// than a group in its own.
 async fn read_links(tenant: &Tenant, groups: &[ConversationId]) -> Option<Vec<Vec<f64>>> {
     let mut links = Vec::new();
     for from in 0..groups.len() {
@@ -205,12 +212,12 @@ mod tests {
     }
 
     #[test]
-    fn a_way_is_half_of_each_round_trip_on_it() {
+    fn one_way_time_is_half_of_each_round_trip_on_the_route() {
         assert_eq!(three_regions().one_way(2, 0, 1), 4.0 + 62.0 + 34.0 + 3.0);
     }
 
     #[test]
-    fn a_slow_second_measurement_shows_as_spread_and_leaves_the_control_alone() {
+    fn a_slow_second_measurement_raises_the_spread_but_not_the_control() {
         let (before, after) = (three_regions(), Path { sync: 50.0, ..three_regions() });
         assert_eq!(before.min(&after), before);
         assert!(before.spread(&after) > 0.5 && before.spread(&before) == 0.0);

@@ -1,4 +1,5 @@
-//! Many sessions at one edge, of users who are in conversations: what `idle` and `storm` measure.
+//! The workload of `idle` and `storm`: many sessions on one edge, whose users are members of
+//! conversations.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -13,21 +14,22 @@ use super::target::{Group, Target};
 use super::{Run, warnings};
 
 const SESSIONS: usize = 5_000;
-/// Of each group.
+/// Number of members per group.
 const MEMBERS: usize = 50;
 
 pub(super) struct Population {
-    /// One for each session. Those of a user are neighbours, so any stretch has its share of users.
+    /// One login per session. A user's logins are adjacent, so any slice contains a proportional
+    /// number of users.
     pub(super) logins: Vec<Login>,
     pub(super) users: usize,
     devices: usize,
     pub(super) conversations: usize,
-    /// For each [`MEMBERS`] users: their conversations, as `sync` names them.
+    /// For each block of [`MEMBERS`] users, their conversations in the cursor format of `sync`.
     cursors: Vec<Value>,
 }
 
 impl Population {
-    /// Makes the groups; it opens no session.
+    /// Creates the groups, without opening any sessions.
     pub(super) async fn gather(
         run: &Run<'_>,
         options: &options::PopulationOptions,
@@ -44,7 +46,7 @@ impl Population {
         report.load(
             json!({"sessions": sessions, "users": users, "conversations_per_user": conversations}),
         );
-        run.progress.step(&format!("putting {users} users into {conversations} groups each"));
+        run.progress.step(&format!("adding {users} users to {conversations} groups each"));
         let mut groups = Vec::new();
         for first in (0..users).step_by(MEMBERS) {
             let (members, durability) = (first..users.min(first + MEMBERS), tenant.strongest());
@@ -66,8 +68,8 @@ impl Population {
         Ok(Self { logins, users, devices, conversations, cursors: cursors.collect() })
     }
 
-    /// Each of these sessions catches up: by `resume` if there are tickets, and else by `sync`.
-    /// Returns what was not served.
+    /// Brings the given sessions up to date, with `resume` if there are tickets and with `sync`
+    /// otherwise. Returns a warning if any request failed.
     pub(super) async fn sync(
         &self,
         run: &Run<'_>,
@@ -86,7 +88,7 @@ impl Population {
             };
             Flow { session, sends, receivers: 0 }
         };
-        let (flows, name) = (which.map(flow).collect::<Vec<_>>(), "sessions catch up");
+        let (flows, name) = (which.map(flow).collect::<Vec<_>>(), "syncing sessions");
         let (warm_up, duration) = (Duration::ZERO, Duration::ZERO);
         let load = Load { name, flows: &flows, pace: Pace::Once, warm_up, duration };
         warnings::check_delivery(name, &load.run(run, sessions, drop).await)

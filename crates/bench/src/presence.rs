@@ -1,5 +1,5 @@
-//! `presence`: from a user's `presence.set` to the watchers in every region. The control is the way
-//! from one to the other.
+//! `presence`: measures the time from a user's `presence.set` to the watchers in every region. The
+//! control is the network time between the two clients.
 
 use std::time::Duration;
 
@@ -16,13 +16,14 @@ use super::{Run, warnings};
 
 const RATE: f64 = 50.0;
 const SECONDS: f64 = 15.0;
-/// Changes of one user in a second. The mesh damps those who change more than once a second.
+/// Presence changes per user per second. The mesh throttles users who change more than once per
+/// second.
 const RATE_PER_USER: f64 = 0.5;
 const WATCHED_MAX: usize = 1_000;
-/// A new session is announced after one second, and a new hub speaks after two.
+/// A new session is announced after one second, and a new presence hub starts publishing after two.
 const SETTLE: Duration = Duration::from_millis(2_500);
 const WARM_UP: Duration = Duration::from_secs(1);
-/// For p99, beside one round trip (DESIGN.md 5).
+/// The p99 budget in addition to one round trip.
 const BUDGET_MS: f64 = 250.0;
 
 const COLUMNS: &[Column] = &[
@@ -47,7 +48,7 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
     let watchers = users.next_multiple_of(regions);
     tenant.has_users(watchers + receivers)?;
 
-    run.progress.step("opening sessions and watches");
+    run.progress.step("opening sessions and subscribing to presence");
     let mut sessions = Sessions::new();
     let logins = tenant.logins(watchers..watchers + receivers);
     let watching = sessions.open(&tenant.trust, &logins, Role::Receiver).await?;
@@ -56,12 +57,15 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
     let watch = json!({"type": "presence.watch", "payload": {"user_ids": ids}}).to_string();
     anyhow::ensure!(
         watching.clone().all(|it| sessions.send(it, watch.clone())),
-        "a watcher is gone"
+        "a watcher disconnected"
     );
     tokio::time::sleep(SETTLE).await;
-    // Its pings also pass over what the watchers have heard so far.
+    // The probe also discards the events that the watchers have received so far.
     let survey = PathProbe::new(target, watching).await?;
-    let before = survey.measure(run, &mut sessions).await.context("the control has no answer")?;
+    let before = survey
+        .measure(run, &mut sessions)
+        .await
+        .context("the control measurement got no response")?;
 
     let flow = |(session, id)| Flow { session, sends: Sends::Presence(id), receivers };
     let flows: Vec<_> = changing.zip(ids).map(flow).collect();
@@ -85,10 +89,13 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
     report.warn(
         times.iter().flatten().map(Samples::len).min().and_then(warnings::check_sample_count),
     );
-    report.note("A ratio is p50 over the way from one client to the other. The budget of p99 is one round trip and 250 ms.");
+    report.note(
+        "The ratio is p50 divided by the network time between the two clients. The p99 budget \
+     is one round trip plus 250 ms.",
+    );
 
     let path = after.map_or(before.clone(), |after| before.min(&after));
-    let mut matrix = Matrix::new("A change of presence".into(), tenant);
+    let mut matrix = Matrix::new("Presence change".into(), tenant);
     for (from, to) in (0..regions).flat_map(|from| (0..regions).map(move |to| (from, to))) {
         let (times, control) = (&times[from][to], Some(path.direct(from, to)));
         matrix.set(from, to, times.p50(), control);
@@ -101,7 +108,7 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
         report.row(COLUMNS, row);
     }
     report.matrices.push(matrix);
-    let last = [("the last watcher", &outcome.complete)];
-    report.plots.push(Plot::of_percentiles("From a change to its watchers", last.into_iter()));
+    let last = [("last watcher", &outcome.complete)];
+    report.plots.push(Plot::of_percentiles("Presence change to delivery", last.into_iter()));
     Ok(())
 }

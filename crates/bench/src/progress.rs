@@ -1,4 +1,4 @@
-//! What a run does now, on stderr: a bar at a terminal, and else a line for each step.
+//! Reports progress on stderr: a progress bar on a terminal, otherwise one line per step.
 
 use std::time::Duration;
 
@@ -17,17 +17,17 @@ impl Progress {
         Self { has_lines: bar.is_hidden(), bar }
     }
 
-    /// Shows nothing.
+    /// Returns a reporter that prints nothing.
     pub(super) fn none() -> Self {
         Self { bar: ProgressBar::hidden(), has_lines: false }
     }
 
-    /// A step of unknown length begins.
+    /// Starts a step of unknown duration.
     pub(super) fn step(&self, name: &str) {
         self.begin(name, "{elapsed_precise} {spinner} {msg}");
     }
 
-    /// A step of this length begins.
+    /// Starts a step that lasts for `length`.
     pub(super) fn timed(&self, name: &str, length: Duration) {
         self.bar.set_length(length.as_millis() as u64);
         self.bar.set_position(0);
@@ -46,7 +46,7 @@ impl Progress {
         if self.has_lines {
             out::note(format_args!("bench: {name}"));
         }
-        self.bar.set_style(ProgressStyle::with_template(template).expect("a fixed template"));
+        self.bar.set_style(ProgressStyle::with_template(template).expect("the template is valid"));
         self.bar.set_message(name.to_owned());
     }
 }

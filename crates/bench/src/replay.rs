@@ -1,15 +1,14 @@
-//! `hearth replay`: what real people wrote, through the running mesh, and the check of what came
-//! out.
+//! `hearth replay`: sends real chat logs through the running mesh and verifies the deliveries.
 //!
-//! | module | in the order of a run |
+//! | module | purpose, in the order of a run |
 //! |---|---|
-//! | [`log`] | the lines of the files |
-//! | [`plan`] | who says what, when, under which id |
-//! | [`setup`] | one group a file, with its authors in it |
-//! | [`ledger`] | what was sent, acknowledged and seen; whether anything still moves |
-//! | [`senders`] | clients that say the lines |
-//! | [`watchers`] | a client in every region that sees every conversation |
-//! | [`verdict`] | the history from every region, the invariants, the summary |
+//! | [`log`] | parses the log files |
+//! | [`plan`] | assigns each message a sender, a send time and an ID |
+//! | [`setup`] | creates one group per file, with its authors as members |
+//! | [`ledger`] | records sends, acks and deliveries, and detects stalls |
+//! | [`senders`] | clients that send the messages |
+//! | [`watchers`] | one client per region that receives every conversation |
+//! | [`verdict`] | reads history from every region, checks the invariants and builds the summary |
 
 mod ledger;
 pub mod log;
@@ -66,14 +65,15 @@ pub struct Options {
 fn speed(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(speed) if speed.is_finite() && speed > 0.0 => Ok(speed),
-        _ => Err("a number above 0 is wanted".into()),
+        _ => Err("expected a number greater than 0".into()),
     }
 }
 
-/// Plays, watches, checks and reports.
+/// Replays the logs, verifies the deliveries and prints a summary.
 ///
 /// # Errors
-/// When a file is not a log, the mesh is not there or stops moving, or the check finds anything.
+/// Fails if a file is not a valid log, the mesh is not running or stalls, or verification finds a
+/// violation.
 pub fn run(options: Options) -> anyhow::Result<()> {
     cli_io::runtime::wait_for(replay(options))
 }
@@ -101,12 +101,13 @@ async fn replay(options: Options) -> anyhow::Result<()> {
     if options.json {
         out::json(&verdict.summary)?
     } else {
-        out::line(verdict.for_people())?
+        out::line(verdict.to_text())?
     }
     verdict.judge()
 }
 
-/// From the first line to the last watcher, in seconds.
+/// Sends all messages and waits until every watcher has received them. Returns the elapsed time in
+/// seconds.
 async fn play(access: &Access, plan: &Arc<Plan>, ledger: &Arc<Ledger>) -> anyhow::Result<f64> {
     let watchers = watchers::Watchers::start(access, plan, ledger).await?;
     ledger.begin();
@@ -132,15 +133,18 @@ fn progress(json: bool) -> ProgressBar {
     ProgressBar::with_draw_target(Some(0), ProgressDrawTarget::stderr()).with_style(style)
 }
 
-/// Draws the bar; without a terminal, a line on stderr whenever more is acknowledged. Runs until it
-/// is aborted.
+/// Updates the progress bar until aborted. Without a terminal, prints a line on stderr whenever
+/// more messages have been acknowledged.
 async fn show(bar: ProgressBar, ledger: Arc<Ledger>) {
-    let (has_terminal, mut told) = (std::io::stderr().is_terminal(), 0);
+    let (has_terminal, mut last_reported) = (std::io::stderr().is_terminal(), 0);
     loop {
         let now = ledger.now();
-        if !has_terminal && now.acked != told {
-            told = now.acked;
-            out::note(format_args!("replay: {told} of {} messages acknowledged", now.planned));
+        if !has_terminal && now.acked != last_reported {
+            last_reported = now.acked;
+            out::note(format_args!(
+                "replay: {last_reported} of {} messages acknowledged",
+                now.planned
+            ));
         }
         bar.set_length(now.planned);
         bar.set_position(now.acked);

@@ -1,4 +1,4 @@
-//! The result of a run: one JSON line, a table for a terminal, or a [`page`].
+//! The result of a run, rendered as one JSON line, a text table or an HTML [`page`].
 
 mod page;
 mod plot;
@@ -16,21 +16,21 @@ use super::options::Common;
 use super::target::Target;
 use super::{usage, warnings};
 
-/// The key in a row, and its heading.
+/// A column's key in the JSON row, and its heading.
 pub(super) type Column = (&'static str, &'static str);
 
-/// As JSON it is the last line of PROTOCOL.md 9.
+/// The result of a run. Its JSON form is the last output line specified in PROTOCOL.md 9.
 #[derive(Serialize)]
 pub(super) struct Report {
     bench: &'static str,
     world: String,
     rows: Vec<Value>,
     trusted: bool,
-    /// Why not.
+    /// The reasons that the run is unreliable.
     why: Vec<String>,
-    /// How to read the rows, and what else was seen.
+    /// Explanations of the rows, and other observations.
     notes: Vec<String>,
-    /// What was sent.
+    /// The parameters of the load.
     load: Value,
     environment: BTreeMap<&'static str, String>,
     pub(super) plots: Vec<Plot>,
@@ -82,7 +82,7 @@ impl Report {
         add_once(&mut self.notes, note.into());
     }
 
-    /// With a reason, the run is not to be trusted.
+    /// Marks the run as unreliable if `reason` is `Some`.
     pub(super) fn warn(&mut self, reason: Option<String>) {
         if let Some(reason) = reason {
             self.trusted = false;
@@ -90,26 +90,26 @@ impl Report {
         }
     }
 
-    /// Applies the doubts that every load has.
+    /// Runs the reliability checks that apply to every load.
     pub(super) fn check(&mut self, load: &str, outcome: &Outcome) {
         self.warn(warnings::check_delivery(load, outcome));
         self.warn(warnings::check_generator(load, outcome));
     }
 
-    /// The noise of the run: how much the rounds of the control differ, as a share.
+    /// Records the noise of the run: the relative difference between the control's rounds.
     pub(super) fn control_spread(&mut self, spread: Option<f64>) {
         let noise = spread.map(|it| format!("the control's rounds differ by {:.1} %", it * 100.0));
         self.environment.extend(noise.map(|noise| ("noise", noise)));
         self.warn(warnings::check_control_spread(spread));
     }
 
-    /// Their share of the machine's CPUs during the run.
+    /// Records the fraction of the machine's CPU time that other programs used during the run.
     pub(super) fn other_programs(&mut self, share: f64) {
         self.environment.insert("other programs", format!("{:.0} % of the CPUs", share * 100.0));
         self.warn(warnings::check_machine_load(share));
     }
 
-    /// For a terminal.
+    /// Renders the report as text for a terminal.
     pub(super) fn text(&self) -> String {
         let headings = self.columns.iter().map(|(_, heading)| (*heading).to_owned()).collect();
         let lines: Vec<Vec<_>> = std::iter::once(headings).chain(self.cells()).collect();
@@ -129,24 +129,26 @@ impl Report {
         }
         self.notes.iter().for_each(|note| text += &format!("\n{note}"));
         text +=
-            if self.trusted { "\n\nThe run can be trusted." } else { "\n\nDo not trust this run:" };
+            if self.trusted { "\n\nThis run is reliable." } else { "\n\nThis run is unreliable:" };
         self.why.iter().for_each(|reason| text += &format!("\n- {reason}"));
         cli_io::text::sanitize_lines(&text)
     }
 
+    /// Renders the report as an HTML page.
+    ///
     /// # Errors
-    /// When a plot cannot be drawn.
+    /// Fails if a plot cannot be drawn.
     pub(super) fn html(&self) -> anyhow::Result<String> {
         page::render(self)
     }
 
     fn settings(&self) -> String {
         let given = self.load.as_object().into_iter().flatten().filter(|(_, it)| !it.is_null());
-        let said = given.map(|(key, value)| {
+        let pairs = given.map(|(key, value)| {
             let value = value.as_f64().map_or_else(|| cell(value), |number| number.to_string());
             format!("{} {value}", key.replace('_', " "))
         });
-        said.collect::<Vec<_>>().join(", ")
+        pairs.collect::<Vec<_>>().join(", ")
     }
 
     fn cells(&self) -> impl Iterator<Item = Vec<String>> {
@@ -182,7 +184,7 @@ fn cell(value: &Value) -> String {
     }
 }
 
-/// With three digits that count, or all before the point.
+/// Formats a number with two decimals below 10, one below 100, and none otherwise.
 fn number(number: f64) -> String {
     let decimals = [100.0, 10.0].iter().take_while(|bound| number.abs() < **bound).count();
     format!("{number:.decimals$}")
@@ -190,7 +192,11 @@ fn number(number: f64) -> String {
 
 fn machine(commit: &str) -> BTreeMap<&'static str, String> {
     let read = |file| std::fs::read_to_string(file).ok().map(|text| text.trim().to_owned());
-    let build = if cfg!(debug_assertions) { "a debug build: too slow to judge" } else { "release" };
+    let build = if cfg!(debug_assertions) {
+        "debug build (too slow for meaningful results)"
+    } else {
+        "release"
+    };
     let arguments: Vec<_> =
         std::env::args_os().skip(1).map(|it| it.display().to_string()).collect();
     let gib = |(_, kib): (f64, f64)| format!("{:.1} GiB", kib / 1024.0 / 1024.0);
@@ -225,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_trusted_until_there_is_a_reason_and_names_each_once() {
+    fn a_warning_marks_the_run_unreliable_and_is_listed_once() {
         let mut report = report();
         report.warn(None);
         assert_eq!((&json!(report)["trusted"], &json!(report)["why"]), (&json!(true), &json!([])));
@@ -236,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_mesh_calls_itself_reaches_neither_terminal_nor_page_as_code() {
+    fn names_from_the_mesh_are_escaped_in_text_and_html() {
         assert!(!report().text().contains('\u{1b}'));
         let page = report().html().unwrap();
         assert!(["<b>", "<i>", "<u>"].iter().all(|tag| !page.contains(tag)));

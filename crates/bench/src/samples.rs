@@ -1,10 +1,11 @@
-//! Times, in an HDR histogram of three digits; and the little statistics that rounds need.
+//! Latency samples in an HDR histogram with three significant digits, and statistics for comparing
+//! rounds.
 
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-/// Where the curve of percentiles has its points: the number of nines, in tenths.
+/// Extent of the percentile curve, in tenths of a nine. 40 corresponds to p99.99.
 const CURVE_POINTS: u8 = 40;
 
 #[derive(Clone)]
@@ -12,18 +13,18 @@ pub struct Samples(Histogram<u64>);
 
 impl Default for Samples {
     fn default() -> Self {
-        Self(Histogram::new(3).expect("three digits are allowed"))
+        Self(Histogram::new(3).expect("three significant digits is a valid precision"))
     }
 }
 
 impl Samples {
     pub fn record(&mut self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        self.0.record(micros).expect("the histogram grows");
+        self.0.record(micros).expect("the histogram resizes automatically");
     }
 
     pub fn add(&mut self, other: &Self) {
-        self.0.add(&other.0).expect("the histogram grows");
+        self.0.add(&other.0).expect("the histogram resizes automatically");
     }
 
     pub fn len(&self) -> u64 {
@@ -34,7 +35,7 @@ impl Samples {
         self.0.is_empty()
     }
 
-    /// Milliseconds; none without samples.
+    /// Returns the latency at `quantile` in milliseconds, or `None` if there are no samples.
     pub(super) fn at(&self, quantile: f64) -> Option<f64> {
         (!self.is_empty()).then(|| self.0.value_at_quantile(quantile) as f64 / 1e3)
     }
@@ -51,7 +52,8 @@ impl Samples {
         (!self.is_empty()).then(|| self.0.mean() / 1e3)
     }
 
-    /// Nines of the percentile and milliseconds, as far as there are samples for them.
+    /// Returns the percentile curve as (nines, milliseconds) points, up to the highest percentile
+    /// that the sample count supports.
     pub(super) fn curve(&self) -> Vec<(f64, f64)> {
         let nines = (0..=CURVE_POINTS).map(|tenths| f64::from(tenths) / 10.0);
         let known = nines.take_while(|nines| 10_f64.powf(*nines) <= self.len() as f64);
@@ -69,7 +71,7 @@ pub fn median(values: impl IntoIterator<Item = f64>) -> Option<f64> {
     values.get(values.len() / 2).copied()
 }
 
-/// The range of some rounds, as a share of their median; none for fewer than two.
+/// Returns the range of the values divided by their median, or `None` for fewer than two values.
 pub(super) fn spread(values: &[f64]) -> Option<f64> {
     let low = values.iter().copied().reduce(f64::min).filter(|_| values.len() > 1)?;
     let high = values.iter().copied().reduce(f64::max)?;
@@ -81,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_curve_ends_where_its_samples_do() {
+    fn the_percentile_curve_is_limited_by_the_sample_count() {
         let mut samples = Samples::default();
         assert_eq!((samples.p50(), samples.curve()), (None, Vec::new()));
         (1..=100).for_each(|micros| samples.record(Duration::from_micros(10 * micros)));
@@ -90,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn the_spread_of_rounds_is_their_range_over_their_median() {
+    fn spread_is_the_range_divided_by_the_median() {
         assert_eq!(spread(&[9.0, 10.0, 14.0]), Some(0.5));
         assert_eq!((spread(&[1.0]), spread(&[0.0, 0.0])), (None, None));
     }

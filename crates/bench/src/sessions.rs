@@ -1,5 +1,5 @@
-//! The generator's WebSockets. They are not the SDK's, which would resend, reorder and reconnect,
-//! and so hide what is to be measured.
+//! The load generator's WebSocket sessions. They do not use the SDK, whose resending, reordering
+//! and reconnecting would hide the behaviour being measured.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -15,30 +15,31 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{self, Message};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
-/// Connections that are being opened at any time.
-const DIALS_AT_ONCE: usize = 512;
-/// For one session, with all its attempts.
+/// Maximum number of concurrent connection attempts.
+const CONCURRENT_DIALS_MAX: usize = 512;
+/// Timeout for opening one session, including retries.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(60);
 const REDIAL_MIN: Duration = Duration::from_millis(100);
-/// Frames that wait for one socket. When full, [`Sessions::send`] fails.
+/// Maximum number of frames queued for one socket. When the queue is full, [`Sessions::send`]
+/// fails.
 const FRAMES_MAX: usize = 1_024;
-/// Arrivals that wait to be counted. When full, sockets are not read.
+/// Maximum number of queued arrivals. When the queue is full, sockets are not read.
 const ARRIVALS_MAX: usize = 65_536;
-/// The library clears its whole buffer before each read.
+/// Kept small, because the WebSocket library zeroes its whole buffer before each read.
 pub(super) const READ_BUFFER_BYTES: usize = 2_048;
 
-/// Where a session connects, and as whom.
+/// The edge URL and token of a session.
 #[derive(Clone)]
 pub(crate) struct Login {
     pub(super) url: String,
     pub(super) token: String,
 }
 
-/// What a session is there for. Each gets the answers to its own frames.
+/// A session's role. Every session receives the responses to its own frames.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     Sender,
-    /// Its messages and changes of presence are counted.
+    /// Also reports the messages and presence changes that it receives.
     Receiver,
 }
 
@@ -48,30 +49,30 @@ pub(super) struct Arrival {
     pub(super) what: ArrivalKind,
 }
 
-/// Numbers are those of [`Sessions::next_id`].
+/// An event on a session. The numbers are those returned by [`Sessions::next_id`].
 #[derive(Debug, PartialEq)]
 pub(super) enum ArrivalKind {
     /// An ack, a pong or the end of a sync.
     Answer(u64),
     Message(u64),
-    /// Of this user.
+    /// A presence change of this user.
     Presence(String),
-    /// With this code.
+    /// An error frame with this code.
     Refusal(Option<u64>, String),
     Closed,
 }
 
-/// Open sessions, known by number. All are cut when this is dropped.
+/// A set of open sessions, identified by index. Dropping it disconnects them all.
 pub(super) struct Sessions {
-    /// Begins every id, so that the frames of others are not counted.
+    /// Prefix of every frame ID, so that frames from other clients are ignored.
     prefix: String,
     issued: u64,
     frames: Vec<Option<mpsc::Sender<String>>>,
-    /// The resume ticket of each.
+    /// The resume ticket of each session.
     tickets: Vec<String>,
-    /// How often a session was told to come later.
-    pub(super) put_off: u64,
-    tell: mpsc::Sender<Arrival>,
+    /// Number of connection attempts that the edge deferred with `Retry-After`.
+    pub(super) deferrals: u64,
+    arrivals_tx: mpsc::Sender<Arrival>,
     arrivals: mpsc::Receiver<Arrival>,
     tasks: JoinSet<()>,
 }
@@ -79,7 +80,7 @@ pub(super) struct Sessions {
 pub(super) struct Connected {
     socket: WebSocketStream<net::Stream>,
     pub(super) hello: Hello,
-    put_off: u64,
+    deferrals: u64,
 }
 
 #[derive(Deserialize)]
@@ -90,16 +91,16 @@ pub(super) struct Hello {
 
 impl Sessions {
     pub(super) fn new() -> Self {
-        let (tell, arrivals) = mpsc::channel(ARRIVALS_MAX);
+        let (arrivals_tx, arrivals) = mpsc::channel(ARRIVALS_MAX);
         let prefix = format!("{:x}-", tasks::clock::unix_time().as_micros());
         let (frames, tickets, tasks) = (Vec::new(), Vec::new(), JoinSet::new());
-        Self { prefix, issued: 0, frames, tickets, put_off: 0, tell, arrivals, tasks }
+        Self { prefix, issued: 0, frames, tickets, deferrals: 0, arrivals_tx, arrivals, tasks }
     }
 
-    /// Opens one for each login, and returns their numbers.
+    /// Opens one session per login and returns their indices.
     ///
     /// # Errors
-    /// When one is refused for good, or gets no `hello` in time.
+    /// Fails if a session is rejected permanently or does not receive `hello` in time.
     pub(super) async fn open(
         &mut self,
         trust: &Trust,
@@ -112,66 +113,67 @@ impl Sessions {
         let dials = stream::iter(numbers.clone().zip(logins));
         let dials =
             dials.map(|(session, login)| async move { (session, dial(trust, login).await) });
-        let mut dials = dials.buffer_unordered(DIALS_AT_ONCE);
+        let mut dials = dials.buffer_unordered(CONCURRENT_DIALS_MAX);
         while let Some((session, dialled)) = dials.next().await {
-            let Connected { socket, hello, put_off } = dialled?;
+            let Connected { socket, hello, deferrals } = dialled?;
             let (frames, waiting) = mpsc::channel(FRAMES_MAX);
             (self.frames[session], self.tickets[session]) = (Some(frames), hello.resume);
-            self.put_off += put_off;
-            let (prefix, tell) = (self.prefix.clone(), self.tell.clone());
-            self.tasks.spawn(Reader { session, role, prefix, tell }.serve(socket, waiting));
+            self.deferrals += deferrals;
+            let (prefix, arrivals_tx) = (self.prefix.clone(), self.arrivals_tx.clone());
+            self.tasks.spawn(Reader { session, role, prefix, arrivals_tx }.serve(socket, waiting));
         }
         Ok(numbers)
     }
 
-    /// A number for a frame, and the id under which its answers are recognised.
+    /// Returns the next frame number and the ID that identifies the frame's responses.
     pub(super) fn next_id(&mut self) -> (u64, String) {
         self.issued += 1;
         (self.issued, format!("{}{}", self.prefix, self.issued))
     }
 
-    /// False when the session is closed, or too many frames wait for it.
+    /// Queues a frame. Returns `false` if the session is closed or its queue is full.
     pub(super) fn send(&self, session: usize, frame: String) -> bool {
         self.frames[session].as_ref().is_some_and(|frames| frames.try_send(frame).is_ok())
     }
 
-    /// Cancel safe.
+    /// Waits for the next arrival on any session. Cancel safe.
     pub(super) async fn next(&mut self) -> Arrival {
-        self.arrivals.recv().await.expect("a sender is kept")
+        self.arrivals.recv().await.expect("`self` holds a sender")
     }
 
-    /// Drops every socket without a word, and begins anew. Returns their resume tickets.
+    /// Drops every socket without a close handshake and resets the set. Returns the resume tickets.
     pub(super) async fn cut(&mut self) -> Vec<String> {
         self.tasks.shutdown().await;
         std::mem::replace(self, Self::new()).tickets
     }
 }
 
-/// Connects and waits for `hello`. It comes again when the edge says so.
+/// Connects and waits for `hello`. Retries if the edge responds with 503 and `Retry-After`.
 pub(super) async fn dial(trust: &Trust, login: &Login) -> anyhow::Result<Connected> {
     let attempts = async {
-        let mut put_off = 0;
+        let mut deferrals = 0;
         let mut socket = loop {
             match Box::pin(upgrade(trust, login)).await? {
                 Ok(socket) => break socket,
                 Err(wait) => tokio::time::sleep(wait.max(REDIAL_MIN)).await,
             }
-            put_off += 1;
+            deferrals += 1;
         };
         #[derive(Deserialize)]
         struct HelloFrame {
             payload: Hello,
         }
-        let text = socket.next().await.context("it hung up before hello")??.into_text()?;
+        let text =
+            socket.next().await.context("the connection closed before hello")??.into_text()?;
         let HelloFrame { payload: hello } =
-            serde_json::from_str(&text).context("it said no hello")?;
-        anyhow::Ok(Connected { socket, hello, put_off })
+            serde_json::from_str(&text).context("the first frame was not hello")?;
+        anyhow::Ok(Connected { socket, hello, deferrals })
     };
     let dialled = tokio::time::timeout(DIAL_TIMEOUT, attempts).await.map_err(anyhow::Error::from);
-    dialled.flatten().with_context(|| format!("no session at {}", login.url))
+    dialled.flatten().with_context(|| format!("failed to open a session at {}", login.url))
 }
 
-/// The socket, or how long to wait before the next attempt.
+/// Attempts a WebSocket upgrade. Returns the socket, or the delay before the next attempt.
 async fn upgrade(
     trust: &Trust,
     login: &Login,
@@ -179,7 +181,9 @@ async fn upgrade(
     let stream = client::http::connect(&net::OsNet, trust, &login.url).await?;
     let mut request =
         format!("{}/v1/stream", login.url.replacen("http", "ws", 1)).into_client_request()?;
-    let bearer = format!("Bearer {}", login.token).parse().context("the token is none")?;
+    let bearer = format!("Bearer {}", login.token)
+        .parse()
+        .context("the token is not a valid header value")?;
     request.headers_mut().insert(http::header::AUTHORIZATION, bearer);
     let config = WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES);
     match client_async_with_config(request, stream, Some(config)).await {
@@ -203,10 +207,10 @@ struct Reader {
     session: usize,
     role: Role,
     prefix: String,
-    tell: mpsc::Sender<Arrival>,
+    arrivals_tx: mpsc::Sender<Arrival>,
 }
 
-/// The little of a frame that is read, by the generator and by the bare server.
+/// The few fields of a frame that the load generator and the bare server read.
 #[derive(Deserialize)]
 pub(super) struct Frame<'a> {
     #[serde(rename = "type")]
@@ -255,8 +259,11 @@ impl Reader {
     }
 
     async fn report(&self, what: ArrivalKind) {
-        // Nobody listens any more when the run is over.
-        let _ = self.tell.send(Arrival { session: self.session, at: Instant::now(), what }).await;
+        // The receiver is dropped when the run ends.
+        let _ = self
+            .arrivals_tx
+            .send(Arrival { session: self.session, at: Instant::now(), what })
+            .await;
     }
 
     fn read(&self, text: &str) -> Option<ArrivalKind> {

@@ -1,5 +1,6 @@
-//! `storm`: all sessions of an edge are cut and come back at once. Each has its `hello`, and then
-//! resumes with its ticket. The control is a bare accept loop with the same upgrade.
+//! `storm`: disconnects all sessions of an edge and reconnects them at once. Each session waits for
+//! `hello` and then resumes with its ticket. The control is a bare accept loop with the same
+//! WebSocket upgrade.
 
 use std::time::Instant;
 
@@ -21,10 +22,10 @@ const COLUMNS: &[Column] = &[
     ("transport", "transport"),
     ("sessions", "sessions"),
     ("ratio", "ratio"),
-    ("back_ms", "all back, ms"),
+    ("back_ms", "reconnect ms"),
     ("control_back_ms", "control ms"),
-    ("resumed_ms", "all resumed, ms"),
-    ("refusals", "put off"),
+    ("resumed_ms", "resume ms"),
+    ("refusals", "deferred"),
     ("cpu_us", "CPU us"),
     ("control_cpu_us", "control"),
 ];
@@ -33,7 +34,7 @@ struct Round {
     back_ms: f64,
     resumed_ms: f64,
     cpu_us: Option<f64>,
-    put_off: u64,
+    deferrals: u64,
     control_ms: f64,
     control_cpu_us: Option<f64>,
 }
@@ -65,11 +66,11 @@ pub(super) async fn run(
         let back = sessions.open(trust, &crowd.logins, Role::Sender).await?;
         let (back_ms, [cpu_us, ..]) = (ms_since(begun), meter.micros_each(count as u64));
         report.warn(crowd.sync(&quiet, &mut sessions, back, Some(&tickets)).await);
-        let (resumed_ms, put_off) = (ms_since(begun), sessions.put_off);
-        rounds.push(Round { back_ms, resumed_ms, cpu_us, put_off, control_ms, control_cpu_us });
+        let (resumed_ms, deferrals) = (ms_since(begun), sessions.deferrals);
+        rounds.push(Round { back_ms, resumed_ms, cpu_us, deferrals, control_ms, control_cpu_us });
         theirs.cut().await;
     }
-    let refusals = rounds.iter().map(|it| it.put_off).max();
+    let refusals = rounds.iter().map(|it| it.deferrals).max();
     let slowness = |round: &Round| round.back_ms / round.control_ms;
     rounds.sort_by(|a, b| slowness(a).total_cmp(&slowness(b)));
     let Some(median) = rounds.get(rounds.len() / 2) else { return Ok(()) };
@@ -82,7 +83,11 @@ pub(super) async fn run(
     report.row(COLUMNS, row);
     report.control_spread(spread(&rounds.iter().map(|it| it.control_ms).collect::<Vec<_>>()));
     report.warn(warnings::check_sample_count(count as u64));
-    report.note("The ratio is the time from the cut to the last hello, over the control's: lower is better. 512 connect at once. The generator's own handshakes are in both times, so compare the CPU too.");
+    report.note(
+        "The ratio is the time from the disconnect to the last hello, divided by the control's; \
+     lower is better. 512 sessions connect concurrently. Both times include the load \
+     generator's own handshake work, so compare the CPU time too.",
+    );
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! The mesh that is measured: its edges, and the users who may ask it.
+//! The mesh under test: its edges and the users that the benchmark connects as.
 
 mod temporary;
 mod tenant;
@@ -20,10 +20,10 @@ use super::admin::AdminClient;
 use super::options::{Common, MeshDefaults, TemporaryMeshOptions};
 use super::sessions::{self, Login};
 
-/// A local mesh that does not answer within this is taken for one that was killed.
-const ANSWER_WAIT: Duration = Duration::from_secs(5);
+/// A local mesh that does not respond within this time is assumed to have been killed.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where the mesh comes from.
+/// The source of the mesh under test: local, deployed or temporary.
 pub(super) struct Source<'a> {
     common: &'a Common,
     kind: Kind,
@@ -32,18 +32,18 @@ pub(super) struct Source<'a> {
 enum Kind {
     Local(PathBuf),
     Deployment,
-    TemporaryMeshOptions(MeshDefaults),
+    Temporary(MeshDefaults),
 }
 
 pub(super) struct Target {
     /// The name of the world.
     pub(super) world: String,
-    /// What kind of mesh it is, for people.
+    /// A human-readable description of the mesh.
     pub(super) about: String,
-    /// At least one. Only a mesh of its own has a second one, for the other fence.
+    /// At least one tenant. Only a temporary mesh can have a second, for the other fence mode.
     pub(super) tenants: Vec<Tenant>,
     pub(super) admins: AdminClient,
-    /// None for a deployment.
+    /// `None` for a deployment.
     pub(super) local: Option<Local>,
     own: Option<TemporaryMesh>,
 }
@@ -58,49 +58,53 @@ pub(super) struct Local {
 #[derive(Clone)]
 pub(crate) struct Region {
     pub(super) name: String,
-    /// The URLs of its edges, at least one.
+    /// URLs of the region's edges. There is at least one.
     pub(super) edges: Vec<String>,
 }
 
 impl<'a> Source<'a> {
+    /// Selects the mesh to measure from the options.
+    ///
     /// # Errors
-    /// When `--data` names a folder on which no mesh runs.
+    /// Fails if `--data` or `--tenant` is given and no local mesh is running.
     pub(super) async fn choose(common: &'a Common, needs: MeshDefaults) -> anyhow::Result<Self> {
         let kind = if !common.deployment.edge.is_empty() {
             Kind::Deployment
         } else if common.own != TemporaryMeshOptions::default() {
-            Kind::TemporaryMeshOptions(needs)
+            Kind::Temporary(needs)
         } else {
             match running(common).await {
                 Ok(dir) => Kind::Local(dir),
                 Err(error) if common.data.is_given() || common.tenant.is_some() => {
                     return Err(error);
                 }
-                Err(_) => Kind::TemporaryMeshOptions(needs),
+                Err(_) => Kind::Temporary(needs),
             }
         };
         Ok(Self { common, kind })
     }
 
-    /// One entry for each mesh that is to be measured: whether to start it with TLS.
+    /// Returns one entry per mesh to measure: whether to start it with TLS.
     pub(super) fn transports(&self) -> Vec<bool> {
         match (&self.kind, self.common.own.tls) {
-            (Kind::TemporaryMeshOptions(_), Some(tls)) => vec![tls],
-            (Kind::TemporaryMeshOptions(needs), None) => needs.transports.to_vec(),
+            (Kind::Temporary(_), Some(tls)) => vec![tls],
+            (Kind::Temporary(needs), None) => needs.transports.to_vec(),
             (Kind::Local(_) | Kind::Deployment, _) => vec![false],
         }
     }
 
     pub(super) fn opening(&self) -> &'static str {
         match self.kind {
-            Kind::Local(_) => "joining the local mesh",
-            Kind::Deployment => "joining the deployment",
-            Kind::TemporaryMeshOptions(_) => "starting a mesh of its own",
+            Kind::Local(_) => "connecting to the local mesh",
+            Kind::Deployment => "connecting to the deployment",
+            Kind::Temporary(_) => "starting a temporary mesh",
         }
     }
 
+    /// Connects to the mesh, starting it first if it is temporary.
+    ///
     /// # Errors
-    /// When the mesh does not start, or does not answer.
+    /// Fails if the mesh does not start or does not respond.
     pub(super) async fn open(&self, tls: bool) -> anyhow::Result<Target> {
         match &self.kind {
             Kind::Local(dir) => {
@@ -110,12 +114,13 @@ impl<'a> Source<'a> {
                 let fits = self.common.fence.as_deref().is_none_or(|asked| asked == fence);
                 ensure!(
                     fits,
-                    "the tenant's zone has fence {fence}; --world starts a mesh with another"
+                    "the tenant's zone uses fence mode {fence}; use --world to start a mesh \
+                     with a different mode"
                 );
                 Ok(target)
             }
             Kind::Deployment => deployment(self.common).await,
-            Kind::TemporaryMeshOptions(needs) => {
+            Kind::Temporary(needs) => {
                 let own = TemporaryMesh::start(self.common, *needs, tls).await?;
                 let target = local(own.dir(), &own.tenants).await?;
                 Ok(Target { about: own.about.clone(), own: Some(own), ..target })
@@ -125,12 +130,12 @@ impl<'a> Source<'a> {
 }
 
 impl Target {
-    /// The tenant of all benchmarks that need only one.
+    /// Returns the tenant for benchmarks that need only one.
     pub(super) fn tenant(&self) -> &Tenant {
         &self.tenants[0]
     }
 
-    /// Whether it ends with this run.
+    /// Returns whether this is a temporary mesh that stops when the run ends.
     pub(super) fn is_own(&self) -> bool {
         self.own.is_some()
     }
@@ -143,8 +148,8 @@ impl Target {
 async fn running(common: &Common) -> anyhow::Result<PathBuf> {
     let dir = common.data.path()?;
     let control = Control::open(&dir)?;
-    let answer = tokio::time::timeout(ANSWER_WAIT, control.regions()).await;
-    answer.context("the local mesh does not answer")??;
+    let answer = tokio::time::timeout(RESPONSE_TIMEOUT, control.regions()).await;
+    answer.context("the local mesh is not responding")??;
     Ok(dir)
 }
 
@@ -186,13 +191,13 @@ async fn deployment(common: &Common) -> anyhow::Result<Target> {
     };
     let text = given.token_file.as_ref().map(read).transpose()?.unwrap_or_default();
     let tokens: Vec<_> = text.split_whitespace().map(str::to_owned).collect();
-    let Some(token) = tokens.first() else { bail!("the file of tokens is empty") };
+    let Some(token) = tokens.first() else { bail!("the token file is empty") };
     let mut regions: Vec<Region> = Vec::new();
     for url in given.edge.iter().cloned() {
         let login = Login { url: url.clone(), token: token.clone() };
         let name = match sessions::dial(&trust, &login).await {
             Err(error) if format!("{error:#}").contains("UnknownIssuer") => {
-                return Err(error.context("name the authority of the edges with --ca"));
+                return Err(error.context("use --ca to specify the CA certificate of the edges"));
             }
             dialled => dialled?.hello.region,
         };
@@ -204,10 +209,13 @@ async fn deployment(common: &Common) -> anyhow::Result<Target> {
     let users = Users::given(tokens, &regions[0].edges[0], &trust).await?;
     let is_leased = common.fence.as_deref() == Some("lease");
     let admins = AdminClient::new(given.admin.clone());
-    ensure!(given.admin.is_empty() || !admins.round_trips().await.is_empty(), "no --admin answers");
+    ensure!(
+        given.admin.is_empty() || !admins.round_trips().await.is_empty(),
+        "none of the --admin endpoints responded"
+    );
     Ok(Target {
         world: "deployment".into(),
-        about: format!("a deployment, of which {} regions are named", regions.len()),
+        about: format!("a deployment, with edges given for {} regions", regions.len()),
         tenants: vec![Tenant::new(regions, is_leased, trust, users).await?],
         admins,
         local: None,

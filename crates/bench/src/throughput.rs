@@ -1,5 +1,6 @@
-//! `throughput`: durable acks at a rate that rises until p99 passes a bound, and then in a closed
-//! loop. Each sender has a conversation of their own. The control gets the same load after each step.
+//! `throughput`: measures durable acks at an increasing rate until p99 exceeds a limit, and then in
+//! a closed loop. Each sender has its own conversation. At each step, the control runs the same
+//! load.
 
 use std::time::Duration;
 
@@ -19,11 +20,11 @@ use super::{Run, warnings};
 const FIRST_RATE: f64 = 200.0;
 const SECONDS: f64 = 3.0;
 const SENDERS: usize = 64;
-/// Under a rate limit there are senders enough for this rate.
+/// When the tenant has a rate limit, enough senders are used to reach this rate.
 const RATE_UNDER_A_LIMIT: f64 = 12_800.0;
-/// A sender of a closed loop sends up to this many a second.
+/// Highest rate expected of one sender in a closed loop, in messages per second.
 const CLOSED_RATE_MAX: f64 = 2_000.0;
-/// Above the first step's p50, where no bound is given.
+/// Without `--p99-ms`, the p99 limit is the first step's p50 plus this many milliseconds.
 const BOUND_MS: f64 = 100.0;
 const WARM_UP: Duration = Duration::from_millis(500);
 const CONTROL_TIME_MAX: Duration = Duration::from_secs(2);
@@ -43,11 +44,11 @@ const COLUMNS: &[Column] = &[
     ("core_cpu_us", "core"),
     ("store_cpu_us", "store"),
     ("control_cpu_us", "control"),
-    ("mesh_bytes", "mesh B"),
-    ("ocean_bytes", "ocean B"),
+    ("mesh_bytes", "mesh bytes"),
+    ("ocean_bytes", "WAN bytes"),
 ];
 
-/// Hearth or the control, with its senders.
+/// A system under test, either Hearth or the control, with its senders.
 struct Subject {
     name: &'static str,
     pid: Option<u32>,
@@ -55,7 +56,7 @@ struct Subject {
     flows: Vec<Flow>,
 }
 
-/// One load on one side.
+/// The result of one load on one system.
 struct Measurement {
     outcome: Outcome,
     cpu_us: [Option<f64>; 4],
@@ -79,7 +80,7 @@ pub(super) async fn run(
     let senders = run.common.senders_or(tenant.distinct(SENDERS.max(enough)));
     let (allowed, duration) = (tenant.rate_of(senders), run.common.duration_or(SECONDS));
     report.load(json!({"senders": senders, "seconds": duration.as_secs_f64(), "durability": tenant.strongest()}));
-    run.progress.step("making groups and sessions");
+    run.progress.step("creating groups and sessions");
     let bare = BareServer::start(run, target).await?;
     let mut sides = sides(target, &bare, senders).await?;
     let began_ms = tasks::clock::unix_ms();
@@ -90,7 +91,7 @@ pub(super) async fn run(
         let step = Step::take(run, target, &mut sides, Pace::Open { rate }, duration).await;
         let outcome = &step.ours.outcome;
         let bound = *bound.get_or_insert(outcome.complete.p50().unwrap_or(0.0) + BOUND_MS);
-        let name = format!("{rate:.0} a second");
+        let name = format!("{rate:.0} per second");
         let is_served = warnings::check_delivery(&name, outcome).is_none();
         let holds = is_served && outcome.complete.p99().is_some_and(|p99| p99 <= bound);
         if holds {
@@ -102,16 +103,17 @@ pub(super) async fn run(
         steps.push(step);
         if !holds {
             let how = if is_served {
-                format!("p99 passed {bound:.0} ms")
+                format!("p99 exceeded {bound:.0} ms")
             } else {
-                "sends were not served".into()
+                "some sends failed".into()
             };
-            report.note(format!("The rise ended at {name}: {how}."));
+            report.note(format!("The ramp-up stopped at {name}: {how}."));
             break;
         }
         rate *= 2.0;
         if rate > allowed.min(options.rate_max) {
-            let limited = "the tenant's rate limit ended the rise, not the mesh: raise --senders, or use --world";
+            let limited = "the ramp-up stopped at the tenant's rate limit before the mesh was saturated; \
+             raise --senders or use --world";
             report.warn((rate <= options.rate_max).then(|| limited.into()));
             break;
         }
@@ -125,17 +127,20 @@ pub(super) async fn run(
     if allowed >= CLOSED_RATE_MAX * senders as f64 {
         closed_loop(run, target, &mut sides, duration, report).await;
     } else {
-        report.note("There is no closed loop: its senders would pass the tenant's rate limit.");
+        report.note("The closed loop was skipped, because its senders would exceed the tenant's rate limit.");
     }
     if let Some(events) = target.admins.events_since(began_ms).await {
         let deaths = events.iter().filter(|event| event.kind == "node.down").count();
-        report.note(format!("False suspicions during the load: {deaths}."));
+        report.note(format!("Nodes falsely declared dead during the load: {deaths}."));
     }
-    report.note("A ratio is acks a second over those of a bare group-commit server. CPU and bytes are for one message, idle work included.");
+    report.note(
+        "The ratio is Hearth's acks per second divided by those of a bare group-commit server. \
+     CPU time and bytes are per message and include background work.",
+    );
     Ok(())
 }
 
-/// All senders are in the first region, and so are their conversations.
+/// Sets up Hearth and the control. All senders and their conversations are in the first region.
 async fn sides(target: &Target, bare: &BareServer, senders: usize) -> anyhow::Result<[Subject; 2]> {
     let (tenant, durability) = (target.tenant(), target.tenant().strongest());
     let group = |owner| Group { home: 0, durability, owner, members: owner..owner + 1 };
@@ -152,7 +157,8 @@ async fn sides(target: &Target, bare: &BareServer, senders: usize) -> anyhow::Re
     Ok([ours, control])
 }
 
-/// Each sender has one message in flight. The round with the median ratio is reported.
+/// Runs a closed loop with one message in flight per sender, and reports the round with the median
+/// ratio.
 async fn closed_loop(
     run: &Run<'_>,
     target: &Target,
@@ -181,7 +187,7 @@ async fn closed_loop(
 impl Subject {
     async fn take(&mut self, run: &Run<'_>, pace: Pace, duration: Duration) -> Measurement {
         let name = match pace {
-            Pace::Open { rate } => format!("{}: {rate:.0} a second", self.name),
+            Pace::Open { rate } => format!("{}: {rate:.0} per second", self.name),
             Pace::Closed { .. } | Pace::Once => format!("{}: closed loop", self.name),
         };
         let load = Load { name: &name, flows: &self.flows, pace, warm_up: WARM_UP, duration };
@@ -199,7 +205,8 @@ impl Step {
         pace: Pace,
         duration: Duration,
     ) -> Self {
-        // First, so that what Hearth does behind its acks does not slow the control down.
+        // Run the control first, so that Hearth's background work after its acks does not slow it
+        // down.
         let control = control.take(run, pace, duration.min(CONTROL_TIME_MAX)).await;
         let before = target.admins.traffic().await;
         let ours = ours.take(run, pace, duration).await;
@@ -245,12 +252,12 @@ fn plot(report: &mut Report, steps: &[Step]) {
     let line = |figure: fn(&Step) -> Option<f64>| {
         steps.iter().filter_map(|step| step.offered().zip(figure(step))).collect()
     };
-    let latency = Plot::new("Send to ack, by rate", "messages a second", "ms")
+    let latency = Plot::new("Send to ack, by rate", "messages per second", "ms")
         .line("p50", line(|step| step.ours.outcome.complete.p50()))
         .line("p99", line(|step| step.ours.outcome.complete.p99()))
         .line("control p50", line(|step| step.control.outcome.complete.p50()))
         .line("control p99", line(|step| step.control.outcome.complete.p99()));
-    let cpu = Plot::new("CPU of a message, by rate", "messages a second", "us")
+    let cpu = Plot::new("CPU time per message, by rate", "messages per second", "us")
         .line("all", line(|step| step.ours.cpu_us[0]))
         .line("edge", line(|step| step.ours.cpu_us[1]))
         .line("core", line(|step| step.ours.cpu_us[2]))

@@ -1,11 +1,11 @@
-//! CPU and memory, as Linux counts them. Elsewhere every figure is none.
+//! Reads CPU and memory use from Linux's `/proc`. On other systems, every reading is `None`.
 
 use std::collections::HashMap;
 use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// What the threads of a process have used so far: the part of the mesh, and nanoseconds.
+/// The mesh component and the CPU time so far, in nanoseconds, of each thread in a process.
 struct Threads(HashMap<PathBuf, (Component, u64)>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,8 @@ impl Threads {
         Some(Self(used.collect())).filter(|threads| !threads.0.is_empty())
     }
 
-    /// Microseconds since `before`, of one part or of all. Threads that have ended are missed.
+    /// Returns the CPU time in microseconds since `before`, for one component or for all. Threads
+    /// that have exited are not counted.
     fn micros_since(&self, before: &Self, only: Option<Component>) -> f64 {
         let threads = self.0.iter().filter(|(_, (part, _))| only.is_none_or(|only| only == *part));
         let since = |(thread, (_, ns)): (_, &(Component, u64))| {
@@ -36,7 +37,7 @@ impl Threads {
     }
 }
 
-/// CPU of a process around some work.
+/// Measures the CPU time that a process uses during an interval.
 pub(super) struct Meter {
     pid: Option<u32>,
     before: Option<Threads>,
@@ -47,7 +48,7 @@ impl Meter {
         Self { pid, before: Threads::of(pid) }
     }
 
-    /// Microseconds for each of so many operations: of all parts, the edges, the cores, the store.
+    /// Returns the CPU time per operation in microseconds, as `[total, edges, cores, store]`.
     pub(super) fn micros_each(self, operations: u64) -> [Option<f64>; 4] {
         let both = Threads::of(self.pid).zip(self.before).filter(|_| operations > 0);
         [None, Some(Component::Edge), Some(Component::Core), Some(Component::Store)].map(|only| {
@@ -57,7 +58,7 @@ impl Meter {
     }
 }
 
-/// `hearth up` names threads after their node.
+/// Classifies a thread by its name. `hearth up` names threads after their node.
 fn part(thread: &str) -> Component {
     if thread.contains("/edge/") {
         Component::Edge
@@ -74,16 +75,17 @@ fn cpu_ns(thread: &Path) -> Option<u64> {
     read_to_string(thread.join("schedstat")).ok()?.split(' ').next()?.parse().ok()
 }
 
-/// Of the calling thread.
+/// Returns the CPU time of the calling thread.
 pub(super) fn own_cpu() -> Option<Duration> {
     cpu_ns("/proc/thread-self".as_ref()).map(Duration::from_nanos)
 }
 
-/// Clock ticks of all CPUs so far.
+/// Cumulative clock ticks of all CPUs.
 #[derive(Clone, Copy)]
 pub(super) struct CpuTicks {
     all: f64,
-    /// Of neither this process, nor its ended children, nor the mesh. What a hypervisor took counts.
+    /// Ticks used by anything other than this process, its exited children and the mesh. Includes
+    /// hypervisor steal time.
     foreign: f64,
 }
 
@@ -107,7 +109,7 @@ impl CpuTicks {
         })
     }
 
-    /// The share of the machine that others have used since `before`.
+    /// Returns the fraction of the machine's CPU time that other programs have used since `before`.
     pub(super) fn foreign_share(self, before: Self) -> f64 {
         ((self.foreign - before.foreign) / (self.all - before.all).max(1.0)).max(0.0)
     }
@@ -117,17 +119,17 @@ pub fn resident_kib(pid: u32) -> Option<f64> {
     kib(&format!("/proc/{pid}/status"), "VmRSS")
 }
 
-/// The kernel's own objects on the whole machine, sockets among them.
+/// Returns the machine-wide kernel slab memory, which includes sockets.
 pub(super) fn kernel_kib() -> Option<f64> {
     kib("/proc/meminfo", "Slab")
 }
 
-/// KiB: the most that the generator has held, and all that the machine has.
+/// Returns the load generator's peak memory use and the machine's total memory, in KiB.
 pub(super) fn machine_memory() -> Option<(f64, f64)> {
     kib("/proc/self/status", "VmHWM").zip(kib("/proc/meminfo", "MemTotal"))
 }
 
-/// What follows `name:` in a file of the kernel.
+/// Returns the value after `name:` in a `/proc` file.
 pub(super) fn field(file: &str, name: &str) -> Option<String> {
     let text = read_to_string(file).ok()?;
     let mut fields = text.lines().filter_map(|line| line.split_once(':'));

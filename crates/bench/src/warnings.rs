@@ -1,51 +1,55 @@
-//! When a run is not to be trusted. Each rule gives its reason in words for people, or nothing.
+//! Checks that detect an unreliable run. Each returns a human-readable warning, or `None` if it
+//! passes.
 
 use super::load::Outcome;
 
-/// Fewer give no median worth the name.
+/// Fewer samples do not give a meaningful median.
 const SAMPLES_MIN: u64 = 30;
-/// Of one core. Above it, the generator may be what limits the rate.
+/// Fraction of one CPU above which the load generator may be the bottleneck.
 const GENERATOR_CPU_MAX: f64 = 0.9;
-/// Half of the sends may be later than the first, and one in a hundred later than the second.
+/// Limits for the p50 and p99 delay between a send's scheduled and actual time.
 const LATENESS_MAX_MS: (f64, f64) = (2.0, 25.0);
-/// The range of the control's rounds, as a share of their median.
+/// Limit for the range of the control's rounds, as a fraction of their median.
 const CONTROL_SPREAD_MAX: f64 = 0.3;
-/// Of all CPUs, by programs that are no part of the run.
+/// Limit for the fraction of all CPU time used by unrelated programs.
 const FOREIGN_CPU_MAX: f64 = 0.4;
-/// Of the machine's memory.
+/// Limit for the load generator's fraction of the machine's memory.
 const GENERATOR_MEMORY_MAX: f64 = 0.5;
 
-/// Whether the generator kept up.
+/// Checks that the load generator kept up with its schedule.
 pub(super) fn check_generator(load: &str, outcome: &Outcome) -> Option<String> {
     let late = |quantile, max| outcome.lateness.at(quantile).filter(|ms| *ms > max);
     if let Some(share) = outcome.generator_cpu.filter(|share| *share > GENERATOR_CPU_MAX) {
         let percent = share * 100.0;
-        return Some(format!("{load}: the generator was saturated, at {percent:.0} % of a core"));
+        return Some(format!(
+            "{load}: the load generator was saturated, using {percent:.0} % of a core"
+        ));
     }
     let ms = late(0.99, LATENESS_MAX_MS.1).or(late(0.5, LATENESS_MAX_MS.0))?;
-    Some(format!("{load}: the generator was saturated, and sent up to {ms:.0} ms late"))
+    Some(format!("{load}: the load generator was saturated and sent up to {ms:.0} ms late"))
 }
 
-/// Whether everything that was sent was served.
+/// Checks that no send was rejected, lost or duplicated, and that no session was closed.
 pub(super) fn check_delivery(load: &str, outcome: &Outcome) -> Option<String> {
-    let refused = outcome.refused.iter().map(|(code, count)| format!("{count} refused ({code})"));
+    let refused = outcome.refused.iter().map(|(code, count)| format!("{count} rejected ({code})"));
     let mut troubles: Vec<_> = refused.collect();
     for (count, what) in [
-        (outcome.incomplete, "never complete"),
+        (outcome.incomplete, "never completed"),
         (outcome.doubles, "arrived twice"),
         (outcome.closed, "sessions closed"),
     ] {
         troubles.extend((count > 0).then(|| format!("{count} {what}")));
     }
     let troubles = Some(troubles.join(", ")).filter(|troubles| !troubles.is_empty())?;
-    Some(format!("{load}: of {} sends, {troubles}", outcome.sent))
+    Some(format!("{load}: out of {} sends, {troubles}", outcome.sent))
 }
 
-/// Whether it was the mesh's own limit that ended a rise. It may refuse there, and the generator may
-/// be late on a full machine; but the mesh must live, and the delay must be mostly its own.
+/// Checks that the ramp-up ended because the mesh was saturated. In that last step, the mesh may
+/// reject sends and the load generator may lag on a busy machine. However, the mesh must stay up
+/// and must account for most of the delay.
 pub(super) fn check_last_step(load: &str, outcome: &Outcome, bound_ms: f64) -> Option<String> {
     if outcome.closed > 0
-        || outcome.complete.len() == 0
+        || outcome.complete.is_empty()
         || outcome.refused.contains_key("rate_limited")
     {
         return check_delivery(load, outcome);
@@ -55,10 +59,13 @@ pub(super) fn check_last_step(load: &str, outcome: &Outcome, bound_ms: f64) -> O
         .filter(|_| is_busy || outcome.lateness.p99() > Some(bound_ms / 2.0))
 }
 
-/// `fewest`: of the row that has the fewest.
+/// Checks the sample count. `fewest` is the smallest count of any row.
 pub(super) fn check_sample_count(fewest: u64) -> Option<String> {
     (fewest < SAMPLES_MIN).then(|| {
-        format!("too few samples: a row has {fewest}, and needs {SAMPLES_MIN}; raise --seconds or --rate")
+        format!(
+            "too few samples: a row has {fewest}, but {SAMPLES_MIN} are required; raise \
+         --seconds or --rate"
+        )
     })
 }
 
@@ -70,14 +77,14 @@ pub(super) fn check_control_spread(spread: Option<f64>) -> Option<String> {
 pub(super) fn check_machine_load(foreign_share: f64) -> Option<String> {
     let percent = foreign_share * 100.0;
     (foreign_share > FOREIGN_CPU_MAX)
-        .then(|| format!("the machine is busy: other programs took {percent:.0} % of its CPUs"))
+        .then(|| format!("the machine is busy: other programs used {percent:.0} % of its CPU time"))
 }
 
-/// KiB: the generator's peak, and the machine's.
+/// Checks the load generator's memory use, given its peak and the machine's total in KiB.
 pub(super) fn check_memory(memory: Option<(f64, f64)>) -> Option<String> {
     let (held, _) = memory.filter(|(held, all)| held / all > GENERATOR_MEMORY_MAX)?;
     Some(format!(
-        "the generator took {:.0} MiB, more than half of the machine's memory",
+        "the load generator used {:.0} MiB, more than half of the machine's memory",
         held / 1024.0
     ))
 }
@@ -89,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_generator_that_is_busy_or_late_is_named() {
+    fn a_busy_or_late_generator_causes_a_warning() {
         let mut outcome = Outcome { generator_cpu: Some(0.5), ..Outcome::default() };
         (0..98).for_each(|_| outcome.lateness.record(Duration::from_micros(100)));
         assert_eq!(check_generator("load", &outcome), None);
@@ -100,16 +107,16 @@ mod tests {
     }
 
     #[test]
-    fn sends_that_were_not_served_are_counted_by_kind() {
+    fn failed_sends_are_counted_by_kind() {
         assert_eq!(check_delivery("load", &Outcome::default()), None);
         let refused = [("overloaded".to_owned(), 2)].into();
         let outcome = Outcome { sent: 9, refused, incomplete: 1, ..Outcome::default() };
-        let said = "load: of 9 sends, 2 refused (overloaded), 1 never complete";
-        assert_eq!(check_delivery("load", &outcome).unwrap(), said);
+        let expected_warning = "load: out of 9 sends, 2 rejected (overloaded), 1 never completed";
+        assert_eq!(check_delivery("load", &outcome).unwrap(), expected_warning);
     }
 
     #[test]
-    fn a_rise_may_end_in_refusals_but_not_in_a_dead_mesh() {
+    fn a_ramp_up_may_end_in_rejections_but_not_in_closed_sessions() {
         let refused = [("overloaded".to_owned(), 2)].into();
         let mut outcome = Outcome { refused, ..Outcome::default() };
         outcome.complete.record(Duration::from_millis(200));
@@ -121,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn each_bound_is_a_doubt_only_when_it_is_passed() {
+    fn each_check_warns_only_beyond_its_limit() {
         assert!(check_sample_count(30).is_none() && check_sample_count(29).is_some());
         assert!(
             check_control_spread(Some(0.3)).is_none() && check_control_spread(Some(0.31)).is_some()

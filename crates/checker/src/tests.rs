@@ -16,7 +16,7 @@ fn name(n: u64) -> ClientMsgId {
     ClientMsgId::new(format!("m{n}")).unwrap()
 }
 
-/// The n-th message, as everyone should see it.
+/// Returns the n-th message as every observer should receive it.
 fn message(n: u64) -> Observed {
     let body_hash = body_hash(&format!("body {n}"));
     Observed {
@@ -34,7 +34,8 @@ fn ack(seq: u64) -> Ack {
     Ack { seq, epoch: Epoch(1), ts_ms: 5, duplicate: false, ver: seq + 1 }
 }
 
-/// Six messages of two senders, acknowledged; seen by two observers, one of whom is shown these.
+/// Checks six acknowledged messages from two senders. One observer receives all of them, and the
+/// other receives `shown`.
 fn run(shown: &[Observed]) -> Report {
     let mut checker = sent_and_acked();
     for n in 1..=6 {
@@ -66,14 +67,14 @@ fn counts(report: &Report) -> [u64; 4] {
 }
 
 #[test]
-fn a_good_run_is_clean() {
+fn a_correct_run_is_clean() {
     let report = run(&all());
     assert!(report.is_clean(), "{report}");
     assert_eq!((report.sent, report.acked), (6, 6));
 }
 
 #[test]
-fn an_acknowledged_message_not_shown_is_lost_and_a_gap() {
+fn an_undelivered_acknowledged_message_is_lost_and_a_gap() {
     let mut shown = all();
     shown.remove(3);
     shown.pop();
@@ -84,11 +85,15 @@ fn an_acknowledged_message_not_shown_is_lost_and_a_gap() {
         report.findings.contains(&gap(4, 4)) && report.findings.contains(&gap(6, 6)),
         "{report}"
     );
-    assert_eq!(counts(&run(&[])), [6, 0, 0, 6], "who saw nothing missed everything");
+    assert_eq!(
+        counts(&run(&[])),
+        [6, 0, 0, 6],
+        "an observer that received nothing missed every message"
+    );
 }
 
 #[test]
-fn an_unacknowledged_message_not_shown_to_all_is_only_a_gap() {
+fn a_partly_delivered_unacknowledged_message_is_only_a_gap() {
     let mut checker = sent_and_acked();
     for n in 1..=7 {
         checker.observed("near", conversation(), &message(n));
@@ -101,32 +106,32 @@ fn an_unacknowledged_message_not_shown_to_all_is_only_a_gap() {
 }
 
 #[test]
-fn an_ack_that_nobody_sees_is_lost() {
+fn an_acknowledged_message_that_is_never_observed_is_lost() {
     let mut checker = sent_and_acked();
     for n in 1..=5 {
         checker.observed("near", conversation(), &message(n));
     }
-    // At the seq of the ack stands another message.
+    // A different message has the acknowledged seq.
     checker.observed("near", conversation(), &Observed { seq: 6, ver: 7, ..message(8) });
     checker.complete("near", conversation(), 1);
     assert_eq!(counts(&checker.report()), [1, 0, 0, 0]);
 }
 
 #[test]
-fn who_need_not_have_seen_everything_may_miss_something() {
+fn an_observer_may_miss_messages_outside_its_complete_range() {
     let mut checker = sent_and_acked();
     for n in 4..=6 {
         checker.observed("late", conversation(), &message(n));
     }
     assert!(checker.report().is_clean());
     checker.complete("late", conversation(), 4);
-    assert!(checker.report().is_clean(), "the observer joined at 4");
+    assert!(checker.report().is_clean(), "the observer joined at seq 4");
     checker.complete("late", conversation(), 3);
     assert_eq!(counts(&checker.report()), [1, 0, 0, 1]);
 }
 
 #[test]
-fn one_send_under_two_seqs_is_duplicated() {
+fn one_send_with_two_seqs_is_duplicated() {
     let mut shown = all();
     shown.push(Observed { seq: 7, ver: 8, ..message(2) });
     let report = run(&shown);
@@ -136,21 +141,21 @@ fn one_send_under_two_seqs_is_duplicated() {
 }
 
 #[test]
-fn a_message_shown_twice_is_duplicated() {
+fn a_message_delivered_twice_is_duplicated() {
     let mut shown = all();
     shown.push(message(6));
     assert_eq!(counts(&run(&shown)), [0, 1, 0, 0]);
 }
 
 #[test]
-fn a_message_shown_after_a_later_one_is_reordered() {
+fn a_message_delivered_after_a_later_one_is_reordered() {
     let mut shown = all();
     shown.swap(1, 2);
     assert_eq!(counts(&run(&shown)), [0, 0, 1, 0]);
 }
 
 #[test]
-fn observers_who_see_different_things_disagree() {
+fn differences_between_observers_are_detected() {
     let changed: [fn(Observed) -> Observed; 4] = [
         |m| Observed { body_hash: 0, ..m },
         |m| Observed { epoch: Epoch(2), ..m },
@@ -165,7 +170,7 @@ fn observers_who_see_different_things_disagree() {
 }
 
 #[test]
-fn an_ack_that_says_otherwise_disagrees() {
+fn an_ack_that_contradicts_the_message_is_detected() {
     let mut checker = sent_and_acked();
     checker.sent(9, conversation(), &sender(7), &name(7), "body 7");
     checker.acked(conversation(), &sender(7), &name(7), &Ack { epoch: Epoch(2), ..ack(7) });
@@ -174,7 +179,7 @@ fn an_ack_that_says_otherwise_disagrees() {
 }
 
 #[test]
-fn a_retry_that_is_acknowledged_differently_is_found() {
+fn a_retry_with_a_different_ack_is_detected() {
     let mut checker = sent_and_acked();
     checker.acked(conversation(), &sender(3), &name(3), &Ack { duplicate: true, ..ack(3) });
     assert!(checker.report().is_clean());
@@ -183,7 +188,7 @@ fn a_retry_that_is_acknowledged_differently_is_found() {
 }
 
 #[test]
-fn epochs_that_fall_and_vers_that_do_not_grow_are_found() {
+fn decreasing_epochs_and_non_increasing_vers_are_detected() {
     let mut checker = Checker::new();
     for message in [
         message(1),
@@ -201,7 +206,7 @@ fn epochs_that_fall_and_vers_that_do_not_grow_are_found() {
 }
 
 #[test]
-fn a_lane_that_turned_is_found_and_a_retry_does_not_turn_it() {
+fn a_reordered_lane_is_detected_and_retries_do_not_affect_lane_order() {
     let mut checker = Checker::new();
     for n in [1, 3, 1] {
         checker.sent(0, conversation(), &sender(n), &name(n), "x");
@@ -224,7 +229,7 @@ fn a_lane_that_turned_is_found_and_a_retry_does_not_turn_it() {
 }
 
 #[test]
-fn conversations_are_checked_apart() {
+fn conversations_are_checked_independently() {
     let other = ConversationId { unique: [2; 16], ..conversation() };
     let mut checker = sent_and_acked();
     for n in 1..=6 {
@@ -236,8 +241,8 @@ fn conversations_are_checked_apart() {
     assert!(checker.report().is_clean(), "{}", checker.report());
 }
 
-/// A conversation whose region is lost after the fourth message, of which two had come over. Its
-/// third comes back; what else there is to see, and to whom, is said by the test.
+/// A conversation whose region is lost after four messages, of which only the first two were
+/// replicated. Each test decides which messages are recovered and which observers receive them.
 struct Forked(Checker);
 
 impl Forked {
@@ -250,7 +255,7 @@ impl Forked {
             forked.acked(n, n, 1, false);
             forked.shown("near", n, n, 1, false);
         }
-        // Those of the successor's.
+        // Messages sequenced by the successor region.
         for n in [5, 6] {
             forked.sends(n);
             forked.acked(n, n - 2, 2, false);
@@ -280,11 +285,11 @@ impl Forked {
 }
 
 #[test]
-fn what_a_fork_took_and_gave_back_flagged_is_clean() {
+fn messages_lost_in_a_fork_and_marked_as_recovered_are_clean() {
     let mut run = Forked::new();
     run.shown("near", 3, 5, 2, true);
     run.shown("near", 4, 6, 2, true);
-    // Whoever comes late sees only what counts.
+    // A late observer receives only the surviving messages.
     for (seq, n) in [(1, 1), (2, 2)] {
         run.shown("late", n, seq, 1, false);
     }
@@ -292,13 +297,13 @@ fn what_a_fork_took_and_gave_back_flagged_is_clean() {
         run.shown("late", n, seq, 2, recovered);
     }
     run.0.complete("late", conversation(), 1);
-    // A retry after all of it.
+    // A retry after the recovery.
     run.acked(3, 5, 2, true);
     assert_eq!(run.counts(), [0; 4]);
 }
 
 #[test]
-fn what_its_sender_sends_again_before_it_comes_back_needs_no_flag() {
+fn a_message_resent_before_its_recovery_needs_no_mark() {
     let mut run = Forked::new();
     run.acked(4, 5, 2, false);
     run.shown("near", 4, 5, 2, false);
@@ -307,14 +312,14 @@ fn what_its_sender_sends_again_before_it_comes_back_needs_no_flag() {
 }
 
 #[test]
-fn what_does_not_come_back_is_lost() {
+fn a_message_that_is_never_recovered_is_lost() {
     let mut run = Forked::new();
     run.shown("near", 3, 5, 2, true);
     assert_eq!(run.counts(), [1, 0, 0, 0]);
 }
 
 #[test]
-fn what_comes_back_unflagged_or_flagged_in_vain_is_found() {
+fn a_missing_or_spurious_recovery_mark_is_detected() {
     let mut run = Forked::new();
     run.shown("near", 3, 5, 2, false);
     run.shown("near", 4, 6, 2, true);
@@ -330,11 +335,15 @@ fn what_comes_back_unflagged_or_flagged_in_vain_is_found() {
     for n in 1..=6 {
         checker.observed("near", conversation(), &Observed { recovered: n == 6, ..message(n) });
     }
-    assert_eq!(counts(&checker.report()), [0, 0, 1, 0], "where nothing can be lost");
+    assert_eq!(
+        counts(&checker.report()),
+        [0, 0, 1, 0],
+        "a conversation that cannot fork has no recovered messages"
+    );
 }
 
 #[test]
-fn what_comes_back_twice_is_duplicated() {
+fn a_message_recovered_twice_is_duplicated() {
     let mut run = Forked::new();
     for (n, seq) in [(3, 5), (4, 6), (3, 7)] {
         run.shown("near", n, seq, 2, true);
@@ -343,7 +352,7 @@ fn what_comes_back_twice_is_duplicated() {
 }
 
 #[test]
-fn who_did_not_see_what_took_the_place_of_the_lost_has_a_gap() {
+fn missing_the_messages_that_replaced_lost_ones_is_a_gap() {
     let mut run = Forked::new();
     for (seq, n, recovered) in [(1, 1, false), (2, 2, false), (3, 3, false), (4, 4, false)] {
         run.shown("far", n, seq, 1, recovered);
@@ -357,7 +366,7 @@ fn who_did_not_see_what_took_the_place_of_the_lost_has_a_gap() {
 }
 
 #[test]
-fn what_is_lost_is_not_shown_after_what_took_its_place() {
+fn a_lost_message_delivered_after_its_replacement_is_reordered() {
     let mut run = Forked::new();
     run.shown("near", 3, 5, 2, true);
     run.shown("near", 4, 6, 2, true);
@@ -367,7 +376,7 @@ fn what_is_lost_is_not_shown_after_what_took_its_place() {
 }
 
 #[test]
-fn an_ack_of_a_fork_names_the_message_at_its_place_and_goes_up() {
+fn after_a_fork_an_ack_must_match_its_message_and_have_a_higher_epoch() {
     let mut run = Forked::new();
     run.shown("near", 3, 5, 2, true);
     run.shown("near", 4, 6, 2, true);

@@ -1,7 +1,8 @@
-//! Signals that end a command before it is done.
+//! Handles signals that interrupt a command.
 //!
-//! A command that listens has to end by itself. It gives the [`Interrupted`] back as its error, and
-//! `main` then dies of the same signal: that is how shells and scripts learn of it.
+//! A command that listens for signals must stop by itself and return [`Interrupted`] as its error.
+//! `main` then terminates the process with the same signal, so that shells and scripts see the
+//! cause.
 
 use std::ffi::c_int;
 use std::io;
@@ -9,16 +10,16 @@ use std::task::Poll;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// The signal that ended a command.
+/// The signal that interrupted a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Interrupted {
     /// Ctrl-C.
-    #[error("ended by SIGINT")]
+    #[error("interrupted by SIGINT")]
     Interrupt,
-    #[error("ended by SIGTERM")]
+    #[error("interrupted by SIGTERM")]
     Terminate,
-    /// The terminal is gone.
-    #[error("ended by SIGHUP")]
+    /// The terminal was closed.
+    #[error("interrupted by SIGHUP")]
     Hangup,
 }
 
@@ -31,28 +32,28 @@ impl Interrupted {
         }
     }
 
-    /// Ends the process as the signal would have, had nobody listened.
+    /// Terminates the process as the signal's default handler would.
     pub fn die(self) {
         let signal: c_int = self.kind().as_raw_value();
-        // It only returns for signals that it does not know; then the process ends with an error.
+        // This returns only for an unknown signal. The process then exits with an error code.
         let _ = signal_hook::low_level::emulate_default_handler(signal);
     }
 }
 
-/// The signals to which a command listens. They no longer end the process.
+/// The signals that a command handles. They no longer terminate the process.
 pub struct Interrupts(Vec<(Interrupted, Signal)>);
 
 impl Interrupts {
-    /// Listens from now on.
+    /// Installs handlers for `signals`.
     ///
     /// # Errors
-    /// When a handler cannot be set.
+    /// Fails if a handler cannot be installed.
     pub fn listen(signals: &[Interrupted]) -> io::Result<Self> {
         let listen = |&which: &Interrupted| Ok((which, signal(which.kind())?));
         signals.iter().map(listen).collect::<io::Result<_>>().map(Self)
     }
 
-    /// The next one. Cancel safe.
+    /// Waits for the next signal. Cancel safe.
     pub async fn next(&mut self) -> Interrupted {
         std::future::poll_fn(|context| {
             for (which, signal) in &mut self.0 {
@@ -66,13 +67,13 @@ impl Interrupts {
     }
 }
 
-/// Sends this process SIGTERM when its stdin closes.
+/// Sends SIGTERM to this process when its stdin closes.
 ///
 /// # Errors
-/// When the operating system has no threads.
+/// Fails if a thread cannot be spawned.
 pub fn terminate_when_stdin_closes() -> io::Result<()> {
     let wait = || {
-        // A stdin that cannot be read is as good as closed.
+        // Treat a read error like the end of the input.
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         signal_hook::low_level::raise(signal_hook::consts::SIGTERM)
     };

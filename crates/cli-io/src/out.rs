@@ -1,41 +1,41 @@
-//! Lines on stdout and stderr. A reader that went away (`hearth … | head`) is not an error.
+//! Writes lines to stdout and stderr. A closed pipe (`hearth … | head`) is not an error.
 
 use std::io::{self, Write as _};
 
 use serde::Serialize;
 
-/// One line for people on stdout.
+/// Writes a line of text to stdout.
 ///
 /// # Errors
-/// When stdout cannot be written, other than because its reader left.
+/// Returns any write error other than a broken pipe.
 pub fn line(text: impl std::fmt::Display) -> io::Result<()> {
     tolerate(writeln!(io::stdout().lock(), "{text}"))
 }
 
-/// One JSON object, alone on its line, on stdout.
+/// Writes a value to stdout as one line of JSON.
 ///
 /// # Errors
-/// As [`line`].
+/// The same as for [`line`].
 pub fn json(value: &impl Serialize) -> io::Result<()> {
     line(serde_json::to_string(value)?)
 }
 
-/// One line for people on stderr, beside what stdout says.
+/// Writes a diagnostic line to stderr.
 pub fn note(text: impl std::fmt::Display) {
-    // Nobody is left to tell when stderr is closed.
+    // If stderr is closed, there is nowhere to report the failure.
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 
-/// An error with its causes as one line on stderr.
+/// Writes an error and its causes to stderr as one line.
 pub fn print_error(error: &anyhow::Error) {
     note(format_args!("hearth: {}", one_line(error)));
 }
 
-/// The causes that say something new, outermost first.
+/// Joins the error and its causes, outermost first, skipping repeated messages.
 fn one_line(error: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in error.chain().map(ToString::to_string) {
-        // Many errors already quote their cause.
+        // Many errors already include their cause in their message.
         if text.contains(&cause) {
             continue;
         }
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_is_one_line_that_says_everything_once() {
+    fn an_error_is_printed_on_one_line_without_repetition() {
         let cause = io::Error::other("disk\non fire");
         let quoting = Err::<(), _>(cause)
             .context("a file: disk\non fire")

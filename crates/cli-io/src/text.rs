@@ -1,19 +1,19 @@
-//! Text that others wrote: files on its way in, messages on their way to a terminal.
+//! Handles untrusted text: decodes input files and sanitises messages for display in a terminal.
 
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
-/// Largest file that is read whole, bytes.
+/// Maximum size of a file that is read into memory, in bytes.
 const FILE_BYTES: u64 = 256 * 1024 * 1024;
-/// Columns of a tab.
+/// The replacement for a tab character.
 const TAB: &str = "    ";
 
-/// Reads a text file.
+/// Reads a UTF-8 text file.
 ///
 /// # Errors
-/// When it is missing, cannot be read, is too large or is not UTF-8 (with the line). In one line,
-/// with the file's name.
+/// Fails if the file is missing, unreadable, too large or not UTF-8. The message is one line that
+/// includes the file name and, for invalid UTF-8, the line number.
 pub fn read(file: &Path) -> anyhow::Result<String> {
     let name = file.display();
     let failed = |error: io::Error| anyhow::anyhow!("{name}: {error}");
@@ -26,27 +26,30 @@ pub fn read(file: &Path) -> anyhow::Result<String> {
     decode(bytes, 1).map_err(|error| anyhow::anyhow!("{name}: {error}"))
 }
 
-/// Bytes that are no text.
+/// The error for input that is not valid UTF-8.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line} is not UTF-8{hint}")]
 pub struct NotUtf8 {
-    /// From 1.
+    /// Line number, starting at 1.
     pub line: u64,
     hint: &'static str,
 }
 
-/// The text of bytes that begin with the given line of a file or pipe. A byte order mark at the
-/// very beginning is no part of the text.
+/// Decodes bytes that start at line `first_line` of a file or pipe. Removes a byte order mark at
+/// the start of line 1.
 ///
 /// # Errors
-/// When they are not UTF-8.
+/// Fails if the bytes are not valid UTF-8.
 pub fn decode(bytes: Vec<u8>, first_line: u64) -> Result<String, NotUtf8> {
     let is_utf16 = first_line == 1 && matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
     let mut text = String::from_utf8(bytes).map_err(|error| {
         let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
         let before = good.iter().filter(|byte| **byte == b'\n').count() as u64;
-        let hint =
-            if is_utf16 { " but UTF-16: `iconv -f UTF-16 -t UTF-8` converts it" } else { "" };
+        let hint = if is_utf16 {
+            " (the input is UTF-16; convert it with `iconv -f UTF-16 -t UTF-8`)"
+        } else {
+            ""
+        };
         NotUtf8 { line: first_line + before, hint }
     })?;
     if first_line == 1 && text.starts_with('\u{feff}') {
@@ -55,13 +58,13 @@ pub fn decode(bytes: Vec<u8>, first_line: u64) -> Result<String, NotUtf8> {
     Ok(text)
 }
 
-/// What may be shown on a terminal in one line: whatever others wrote, it moves no cursor and sets
-/// no colour.
+/// Makes untrusted text safe to print as one line on a terminal. The result cannot move the cursor
+/// or set colours.
 pub fn sanitize(text: &str) -> String {
     sanitize_lines(text).replace('\n', " ")
 }
 
-/// As [`sanitize`], with the lines that the text has.
+/// Like [`sanitize`], but preserves line breaks.
 pub fn sanitize_lines(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     let mut chars = text.chars().peekable();
@@ -82,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bad_files_are_told_in_one_line() {
+    fn read_errors_name_the_file_and_the_problem() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("log");
         std::fs::write(&file, b"good\nbad \xff\n").unwrap();
@@ -94,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_is_no_text_and_utf_16_is_named() {
+    fn a_byte_order_mark_is_removed_and_utf_16_is_detected() {
         assert_eq!(decode("\u{feff}hi".into(), 1).unwrap(), "hi");
         assert_eq!(decode("\u{feff}hi".into(), 2).unwrap(), "\u{feff}hi");
         let utf16 = b"\xff\xfeh\0i\0".to_vec();
@@ -112,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_kept_whoever_ended_them() {
+    fn all_line_ending_styles_become_newlines() {
         assert_eq!(sanitize_lines("a\r\n\tb\rc\n\x07"), "a\n    b\nc\n\u{fffd}");
     }
 }

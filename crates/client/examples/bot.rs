@@ -1,6 +1,6 @@
-//! A bot that answers `!echo TEXT` in every conversation it is added to.
+//! A bot that replies to `!echo TEXT` in every conversation it is added to.
 //!
-//! `EDGE=URL TOKEN=BOT-TOKEN cargo run -p hearth-client --example bot`. See `docs/hooks.md`.
+//! `EDGE=URL TOKEN=BOT-TOKEN cargo run -p hearth-client --example bot`. See `docs/guides/hooks.md`.
 
 use std::env;
 use std::error::Error;
@@ -21,16 +21,17 @@ pub(crate) async fn run(edge: String, token: String) -> Outcome {
     let (client, mut events) = Client::connect(options);
     while let Some(event) = events.next().await {
         let Event::Message { conversation, message } = event else { continue };
-        // Two bots must not answer each other for ever.
+        // Ignore other bots, so that two bots cannot reply to each other forever.
         if !message.bot
             && let Some(text) = message.content.body.strip_prefix("!echo ")
         {
-            // The id comes from the question, so two copies of the bot answer once.
+            // Deriving the id from the incoming message deduplicates the replies of two copies of
+            // this bot.
             let id = format!("re-{}", message.message_id).parse()?;
             let answer =
                 MessageContent { reply_to: Some(message.seq), ..MessageContent::text(text) };
             if let Err(error) = client.queue(conversation, id, answer).await {
-                eprintln!("not answered: {error}");
+                eprintln!("failed to reply: {error}");
             }
         }
     }

@@ -1,70 +1,70 @@
-//! The changes of one conversation that are no new messages: edits, deletions, reactions, members.
-//! Each is delivered once and in order, also when the connection breaks in between. Pure.
+//! Orders a conversation's non-message changes: edits, deletions, reactions and membership changes.
+//! Each is delivered once and in order, even across reconnects. Performs no I/O.
 //!
-//! While a session lives, its edge leaves nothing out. A new session first asks for the messages
-//! that were missed. The answer says how many changes there were, too. If there were more than
-//! messages, the changes are asked for as well. What comes live meanwhile waits.
+//! Within a session, the edge sends every change. A new session first requests the missed messages.
+//! The response also reports the latest `ver`; if there were more changes than messages, the client
+//! requests the changes as well. Live changes are buffered until then.
 
 use std::collections::BTreeMap;
 
-/// Changes that wait. Beyond it they are dropped, and the program is told to read again what it
-/// shows.
-const HELD_MAX: usize = 2_048;
+/// Maximum number of buffered changes. Further changes are dropped, and the application is notified
+/// that it must reload the messages it displays.
+const BUFFERED_MAX: usize = 2_048;
 
-/// A change: of two with the same `ver`, the one with the higher epoch counts.
+/// Identifies and orders a change. If two changes have the same `ver`, the higher epoch wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct At {
+pub(crate) struct ChangeVersion {
     pub(crate) epoch: u64,
     pub(crate) ver: u64,
 }
 
-/// Where the client stands.
+/// The client's position in a conversation's history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Have {
-    at: At,
-    /// The last message up to there, if one has come.
+struct Position {
+    at: ChangeVersion,
+    /// The last message at or before this position, if any has been received.
     seq: Option<u64>,
 }
 
-/// See the module. `C` is a change.
+/// Ordering state for the changes of one conversation. `C` is the change type.
 #[derive(Debug)]
 pub(crate) struct ChangeOrder<C> {
-    /// None until something has come.
-    have: Option<Have>,
-    /// What was missed is being asked for.
+    /// `None` until the first change or message is received.
+    position: Option<Position>,
+    /// Set while missed changes are being requested.
     waiting: Option<Waiting<C>>,
 }
 
 #[derive(Debug)]
 struct Waiting<C> {
-    held: BTreeMap<At, C>,
-    /// The newest that has come meanwhile.
-    newest: Have,
-    /// Some were dropped.
-    is_cut: bool,
+    held: BTreeMap<ChangeVersion, C>,
+    /// The newest position received while waiting.
+    newest: Position,
+    /// Whether any changes were dropped.
+    is_truncated: bool,
 }
 
-/// What an answer of the edge makes of it.
+/// The action to take after a sync response from the edge.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Answered<C> {
-    /// Ask for the changes after this `ver`.
-    Ask(u64),
-    /// These may be delivered, and what comes from now on.
-    Whole {
+pub(crate) enum SyncOutcome<C> {
+    /// Request the changes after this `ver`.
+    RequestChanges(u64),
+    /// The client has caught up: deliver these changes and all later ones.
+    Complete {
         changes: Vec<C>,
-        /// Others were left out.
-        is_cut: bool,
+        /// Whether other changes were omitted.
+        is_truncated: bool,
     },
 }
 
 impl<C> Default for ChangeOrder<C> {
     fn default() -> Self {
-        Self { have: None, waiting: None }
+        Self { position: None, waiting: None }
     }
 }
 
-impl Have {
-    fn note(&mut self, at: At, seq: Option<u64>) {
+impl Position {
+    fn note(&mut self, at: ChangeVersion, seq: Option<u64>) {
         if at > self.at {
             (self.at, self.seq) = (at, seq.or(self.seq));
         }
@@ -72,71 +72,76 @@ impl Have {
 }
 
 impl<C> ChangeOrder<C> {
-    /// A message has come.
-    pub(crate) fn note_message(&mut self, at: At, seq: u64) {
+    /// Records a received message.
+    pub(crate) fn note_message(&mut self, at: ChangeVersion, seq: u64) {
         self.note(at, Some(seq));
     }
 
-    fn note(&mut self, at: At, seq: Option<u64>) {
+    fn note(&mut self, at: ChangeVersion, seq: Option<u64>) {
         match &mut self.waiting {
             Some(waiting) => waiting.newest.note(at, seq),
-            None => self.have.get_or_insert_default().note(at, seq),
+            None => self.position.get_or_insert_default().note(at, seq),
         }
     }
 
-    /// Takes another change. It is given back if it may be delivered now.
-    pub(crate) fn take(&mut self, at: At, change: C) -> Option<C> {
-        if self.have.is_some_and(|have| at <= have.at) {
+    /// Processes a non-message change. Returns it if it can be delivered now.
+    pub(crate) fn take(&mut self, at: ChangeVersion, change: C) -> Option<C> {
+        if self.position.is_some_and(|position| at <= position.at) {
             return None;
         }
         self.note(at, None);
         let Some(waiting) = &mut self.waiting else { return Some(change) };
-        if waiting.held.len() < HELD_MAX {
+        if waiting.held.len() < BUFFERED_MAX {
             waiting.held.entry(at).or_insert(change);
         } else {
-            waiting.is_cut = true;
+            waiting.is_truncated = true;
         }
         None
     }
 
-    /// The edge is gone. What the next one sends waits until it is known what was missed. Returns
-    /// after which `ver` to ask for changes if no message is known, after which to ask.
+    /// Starts buffering changes after a disconnect, until the client knows what it missed. If no
+    /// message is known to sync from, returns the `ver` after which to request changes.
     pub(crate) fn begin_session(&mut self) -> Option<u64> {
-        let have = self.have?;
-        // What was held comes again.
-        let (held, newest) = (BTreeMap::new(), Have::default());
-        self.waiting = Some(Waiting { held, newest, is_cut: false });
-        have.seq.is_none().then_some(have.at.ver)
+        let position = self.position?;
+        // Previously buffered changes will be received again.
+        let (held, newest) = (BTreeMap::new(), Position::default());
+        self.waiting = Some(Waiting { held, newest, is_truncated: false });
+        position.seq.is_none().then_some(position.at.ver)
     }
 
-    /// The edge has sent what was asked for, messages or (`by_ver`) all changes. The last message
-    /// is
-    /// `head_seq`, the last change `head_ver`.
-    pub(crate) fn answered(&mut self, head_seq: u64, head_ver: u64, by_ver: bool) -> Answered<C> {
-        let have = self.have.unwrap_or_default();
+    /// Handles the end of a sync response, which contained either messages or, if `by_ver` is set,
+    /// all changes. `head_seq` is the conversation's last message and `head_ver` its last change.
+    pub(crate) fn answered(
+        &mut self,
+        head_seq: u64,
+        head_ver: u64,
+        by_ver: bool,
+    ) -> SyncOutcome<C> {
+        let position = self.position.unwrap_or_default();
         if self.waiting.is_none() {
-            self.note(At { epoch: have.at.epoch, ver: head_ver }, Some(head_seq));
+            self.note(ChangeVersion { epoch: position.at.epoch, ver: head_ver }, Some(head_seq));
         }
-        let changes = head_ver.saturating_sub(have.at.ver);
-        let messages = have.seq.map_or(0, |seq| head_seq.saturating_sub(seq));
+        let changes = head_ver.saturating_sub(position.at.ver);
+        let messages = position.seq.map_or(0, |seq| head_seq.saturating_sub(seq));
         if self.waiting.is_some() && changes > messages && !by_ver {
-            return Answered::Ask(have.at.ver);
+            return SyncOutcome::RequestChanges(position.at.ver);
         }
-        let Some(Waiting { held, mut newest, is_cut }) = self.waiting.take() else {
-            return Answered::Whole { changes: Vec::new(), is_cut: false };
+        let Some(Waiting { held, mut newest, is_truncated }) = self.waiting.take() else {
+            return SyncOutcome::Complete { changes: Vec::new(), is_truncated: false };
         };
-        // Of which term the head is was not said. No older one follows.
-        let epoch = newest.at.epoch.max(have.at.epoch);
-        newest.note(At { epoch, ver: head_ver }, Some(head_seq));
-        newest.seq = newest.seq.or(have.seq);
-        self.have = Some(newest);
-        Answered::Whole { changes: held.into_values().collect(), is_cut }
+        // The response omits the head's epoch. Use the newest known one, since no older epoch can
+        // follow.
+        let epoch = newest.at.epoch.max(position.at.epoch);
+        newest.note(ChangeVersion { epoch, ver: head_ver }, Some(head_seq));
+        newest.seq = newest.seq.or(position.seq);
+        self.position = Some(newest);
+        SyncOutcome::Complete { changes: held.into_values().collect(), is_truncated }
     }
 
-    /// Too much was missed: the edge does not send it.
+    /// Records that too many changes were missed for the edge to send them.
     pub(crate) fn cut(&mut self) {
         if let Some(waiting) = &mut self.waiting {
-            waiting.is_cut = true;
+            waiting.is_truncated = true;
         }
     }
 }
@@ -145,15 +150,15 @@ impl<C> ChangeOrder<C> {
 mod tests {
     use super::*;
 
-    fn at(ver: u64) -> At {
-        At { epoch: 1, ver }
+    fn at(ver: u64) -> ChangeVersion {
+        ChangeVersion { epoch: 1, ver }
     }
 
-    fn whole(changes: &[u64]) -> Answered<u64> {
-        Answered::Whole { changes: changes.to_vec(), is_cut: false }
+    fn whole(changes: &[u64]) -> SyncOutcome<u64> {
+        SyncOutcome::Complete { changes: changes.to_vec(), is_truncated: false }
     }
 
-    /// Message 1 is change 2, and change 3 edits it.
+    /// Returns an order in which message 1 is change 2, and change 3 edits that message.
     fn order() -> ChangeOrder<u64> {
         let mut order = ChangeOrder::default();
         order.note_message(at(2), 1);
@@ -163,25 +168,29 @@ mod tests {
     }
 
     #[test]
-    fn when_only_messages_were_missed_nothing_else_is_asked_for() {
+    fn changes_are_not_requested_if_only_messages_were_missed() {
         let mut order = order();
         order.begin_session();
         for seq in 2..=4 {
             order.note_message(at(seq + 2), seq);
         }
-        assert_eq!(order.take(at(7), 7), None, "it waits");
+        assert_eq!(order.take(at(7), 7), None, "the change is buffered");
         assert_eq!(order.answered(4, 6, false), whole(&[7]));
         assert_eq!((order.take(at(7), 7), order.take(at(8), 8)), (None, Some(8)));
     }
 
     #[test]
-    fn an_edit_that_was_missed_comes_before_those_that_are_live() {
+    fn a_missed_edit_is_delivered_before_live_edits() {
         let mut order = order();
         order.begin_session();
         order.note_message(at(5), 2);
         assert_eq!(order.take(at(6), 6), None);
-        assert_eq!(order.answered(2, 5, false), Answered::Ask(3));
-        assert_eq!(order.answered(2, 5, false), Answered::Ask(3), "that was another answer");
+        assert_eq!(order.answered(2, 5, false), SyncOutcome::RequestChanges(3));
+        assert_eq!(
+            order.answered(2, 5, false),
+            SyncOutcome::RequestChanges(3),
+            "a response to a different request"
+        );
         for ver in [4, 6] {
             assert_eq!(order.take(at(ver), ver), None);
         }
@@ -190,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn where_no_message_is_known_the_changes_are_asked_for_at_once() {
+    fn changes_are_requested_immediately_if_no_message_is_known() {
         let mut order = ChangeOrder::default();
         assert_eq!(order.begin_session(), None);
         assert_eq!(order.take(at(9), 9), Some(9));
@@ -198,24 +207,24 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_much_is_said_to_be_left_out() {
+    fn too_many_missed_changes_are_reported_as_truncated() {
         let mut order = order();
         order.begin_session();
-        assert_eq!(order.answered(1, 5_000, false), Answered::Ask(3));
+        assert_eq!(order.answered(1, 5_000, false), SyncOutcome::RequestChanges(3));
         order.cut();
         assert_eq!(
             order.answered(1, 5_000, true),
-            Answered::Whole { changes: vec![], is_cut: true }
+            SyncOutcome::Complete { changes: vec![], is_truncated: true }
         );
         assert_eq!((order.take(at(5_000), 0), order.take(at(5_001), 1)), (None, Some(1)));
     }
 
     #[test]
-    fn after_a_region_was_lost_the_changes_that_count_are_taken() {
+    fn changes_of_a_higher_epoch_are_accepted_after_a_region_is_lost() {
         let mut order = order();
-        assert_eq!(order.take(At { epoch: 2, ver: 3 }, 30), Some(30));
+        assert_eq!(order.take(ChangeVersion { epoch: 2, ver: 3 }, 30), Some(30));
         order.begin_session();
         assert_eq!(order.answered(1, 2, false), whole(&[]), "the history is shorter now");
-        assert_eq!(order.take(At { epoch: 3, ver: 3 }, 31), Some(31));
+        assert_eq!(order.take(ChangeVersion { epoch: 3, ver: 3 }, 31), Some(31));
     }
 }

@@ -1,4 +1,5 @@
-//! One attempt at one edge: token, lookup, TCP, TLS, upgrade, `hello`. The caller bounds its time.
+//! A single connection attempt to one edge: token, DNS lookup, TCP, TLS, WebSocket upgrade and
+//! `hello`. The caller applies the timeout.
 
 use std::time::Duration;
 
@@ -14,24 +15,24 @@ use wire::client::event::{self, Event, Hello};
 use wire::client::http::Problem;
 
 use crate::endpoint::authority;
-use crate::http::{Answer, Http};
+use crate::http::{CallResult, Http};
 use crate::{Options, TokenError};
 
-/// Largest frame that is read, bytes: a group's page of 1,000 members, with room.
+/// Maximum size of a received frame, in bytes. Fits a page of 1,000 group members with headroom.
 const FRAME_BYTES: usize = 4 * 1024 * 1024;
-/// Per session, bytes. A client has few sessions, but a test has thousands of clients.
+/// Buffer size per session, in bytes. Kept small because tests run thousands of clients.
 const BUFFER_BYTES: usize = 16 * 1024;
 
-/// A session that has said hello.
+/// A session whose `hello` frame has been received.
 pub(crate) struct Session {
     pub(crate) url: String,
     pub(crate) socket: WebSocketStream<net::Stream>,
     pub(crate) hello: Hello,
-    /// The session ends with this token.
+    /// The identity token. The session ends when it expires.
     pub(crate) identity: String,
 }
 
-/// Why this edge did not let us in.
+/// An error from a connection attempt.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DialError {
     #[error(transparent)]
@@ -53,8 +54,8 @@ pub(crate) async fn dial(options: &Options, http: &Http, url: &str) -> Result<Se
         None => identity.clone(),
         Some(device) => match http.stream_token(url, &identity, device.as_str()).await {
             Ok(token) => token,
-            Err(Answer::Nobody(why)) => return Err(DialError::Unreachable(why)),
-            Err(Answer::Said { status, body }) => {
+            Err(CallResult::NoResponse(why)) => return Err(DialError::Unreachable(why)),
+            Err(CallResult::Responded { status, body }) => {
                 return Err(refused(status.as_u16(), &body, None));
             }
         },
@@ -90,16 +91,16 @@ pub(crate) async fn dial(options: &Options, http: &Http, url: &str) -> Result<Se
             Ok((_, Event::Hello(hello))) => {
                 Ok(Session { url: url.to_owned(), socket, hello, identity })
             }
-            _ => Err(DialError::Unreachable("did not say hello first".into())),
+            _ => Err(DialError::Unreachable("the first frame was not a hello".into())),
         },
-        _ => Err(DialError::Unreachable("hung up before hello".into())),
+        _ => Err(DialError::Unreachable("connection closed before the hello frame".into())),
     }
 }
 
 fn upgrade(url: &str, token: &str) -> Result<Request<()>, DialError> {
     let edge = authority(url).map_err(|why| DialError::Unreachable(format!("{url} {why}")))?;
     let mut bearer = HeaderValue::try_from(format!("Bearer {token}"))
-        .map_err(|_| TokenError("has characters that no token has".into()))?;
+        .map_err(|_| TokenError("the token contains invalid characters".into()))?;
     bearer.set_sensitive(true);
     Request::get(format!("ws://{}/v1/stream", edge.text))
         .header(header::HOST, &edge.text)
@@ -121,7 +122,7 @@ fn refused(status: u16, body: &[u8], retry_after: Option<Duration>) -> DialError
             alternatives: problem.alternatives,
             retry_after: problem.retry_after_ms.map(Duration::from_millis).or(retry_after),
         },
-        // The body may be cut off by the upgrade's reader: the status says enough.
+        // The WebSocket handshake may have truncated the body, so fall back to the status code.
         Err(_) => DialError::Refused {
             code: match status {
                 401 => ErrorCode::Unauthenticated,

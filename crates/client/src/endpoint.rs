@@ -1,35 +1,34 @@
-//! Where the edges are and who the user is. Both are asked anew before every connection, because
-//! both may change: a local mesh that was started again listens on other ports, and a token's time
-//! runs out.
+//! Sources of edge URLs and identity tokens. Both are queried before every connection because both
+//! can change: a restarted local mesh listens on different ports, and tokens expire.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 
-/// The edges that a client may use.
+/// A source of the edge URLs that a client may connect to.
 #[async_trait]
 pub trait Endpoints: Send + Sync + 'static {
-    /// URLs such as `https://edge.example.org`, preferred first. Asked at the start of every round of
-    /// connection attempts; none at all is a round that failed.
+    /// Returns URLs such as `https://edge.example.org`, in order of preference. Called at the start
+    /// of every round of connection attempts. An empty list counts as a failed round.
     async fn edges(&self) -> Vec<String>;
 
-    /// Waits until another edge is clearly better than the one that serves the client, and names it:
-    /// the client then goes there. By default it never is. Cancel safe.
+    /// Waits until another edge is clearly better than `current` and returns its URL. The client
+    /// then switches to that edge. The default implementation never completes. Must be cancel safe.
     async fn better_than(&self, current: &str) -> String {
         let _ = current;
         std::future::pending().await
     }
 }
 
-/// Why there is no token now. The client tries again later.
+/// The reason no token is currently available. The client retries later.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("no token: {0}")]
 pub struct TokenError(pub String);
 
-/// The source of identity tokens: asked before each connection, and again before a token ends.
+/// A source of identity tokens. Queried before each connection, and again before a token expires.
 #[async_trait]
 pub trait Tokens: Send + Sync + 'static {
-    /// A token that is good for at least the next minute.
+    /// Returns a token that is valid for at least another minute.
     async fn token(&self) -> Result<String, TokenError>;
 }
 
@@ -55,32 +54,32 @@ where
     }
 }
 
-/// Edges that never change, preferred first.
+/// Returns a fixed list of edges, in order of preference.
 #[must_use]
 pub fn fixed(edges: Vec<String>) -> Arc<dyn Endpoints> {
     Arc::new(move || std::future::ready(edges.clone()))
 }
 
-/// A token that never changes: for tests and short runs.
+/// Returns a source that always yields the same token, for tests and short-lived programs.
 #[must_use]
 pub fn fixed_token(token: String) -> Arc<dyn Tokens> {
     Arc::new(move || std::future::ready(Ok(token.clone())))
 }
 
-/// An edge's URL, taken apart.
+/// The components of an edge URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Authority {
-    /// Name or address, without brackets.
+    /// Host name or IP address, without brackets.
     pub(crate) host: String,
-    /// Given, or that of the scheme.
+    /// The explicit port, or the scheme's default.
     pub(crate) port: u16,
-    /// Whether it speaks TLS.
+    /// Whether the scheme is `https`.
     pub(crate) tls: bool,
-    /// As it goes into the `Host` header.
+    /// The value of the `Host` header.
     pub(crate) text: String,
 }
 
-/// Takes `http://host:port` or `https://host:port` apart.
+/// Parses `http://host:port` or `https://host:port`.
 pub(crate) fn authority(url: &str) -> Result<Authority, &'static str> {
     let uri: ::http::Uri = url.parse().map_err(|_| "is not a URL")?;
     let (tls, port) = match uri.scheme_str() {
@@ -106,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_of_edges_are_taken_apart() {
+    fn edge_urls_are_parsed() {
         let edge = authority("http://127.0.0.1:4000").unwrap();
         assert_eq!(
             (edge.host.as_str(), edge.port, edge.text.as_str()),

@@ -1,13 +1,15 @@
-//! What a program reads: a bounded queue between the service and the program.
+//! The bounded event queue between the connection task and the application.
 //!
-//! When it is full, messages are refused, and the service leaves them at the edge until there is
-//! room. What cannot be asked for again is never refused and stays bounded otherwise: the changes of
-//! one conversation become one, and of the connection's states only the last is kept.
+//! A full queue rejects messages, and the connection task requests them from the edge again once
+//! there is room. Events that cannot be requested again are never rejected. They are coalesced
+//! instead: updates of the same conversation are merged, and only the latest connection state is
+//! kept.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use wire::ConversationId;
 use wire::change::Role;
@@ -20,126 +22,130 @@ use wire::client::person::{BlockedPayload, ConversationSettingsPayload, MePayloa
 
 use crate::handle::Shared;
 
-/// What happened.
+/// An event delivered to the application.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Event {
-    /// A session began. What was missed meanwhile follows in order.
+    /// A session has started. Events missed while disconnected follow in order.
     Connected(Box<Hello>),
-    /// The session broke; the client is looking for another edge.
+    /// The session was lost, and the client is reconnecting.
     Disconnected {
-        /// For people.
+        /// Human-readable reason.
         why: String,
     },
-    /// A message: every one once, in `seq` order within its conversation. Of class `region`, when a
-    /// region was lost and what it alone had with it: `seq` steps back, under a higher `epoch`, and
-    /// everything from there on is delivered as it is now.
+    /// A new message. Each message is delivered once, in `seq` order within its conversation.
+    ///
+    /// A single-region conversation can lose unreplicated messages when its region fails. In that
+    /// case `seq` steps back under a higher `epoch`, and the current history is delivered from that
+    /// point on.
     Message {
-        /// Where.
+        /// The conversation that contains the message.
         conversation: ConversationId,
-        /// What.
+        /// The message.
         message: Box<MessagePayload>,
     },
-    /// A message was edited. This and the next two are left out for a program that is thousands of
-    /// events behind: history has every message as it is now.
+    /// A message was edited. This event, `Deleted` and `Reaction` are dropped if the application is
+    /// thousands of events behind. The history always has the current state of every message.
     Edited {
-        /// Where.
+        /// The conversation that contains the message.
         conversation: ConversationId,
-        /// Which message, and what it says now.
+        /// The edited message and its new content.
         edit: Box<EditedPayload>,
     },
     /// A message was deleted.
     Deleted {
-        /// Where.
+        /// The conversation that contained the message.
         conversation: ConversationId,
-        /// Which message.
+        /// Identifies the deleted message.
         deletion: DeletedPayload,
     },
-    /// A user reacts to a message, or no longer does.
+    /// A user added or removed a reaction.
     Reaction {
-        /// Where.
+        /// The conversation that contains the message.
         conversation: ConversationId,
-        /// To which message, and how many users react so now.
+        /// The message, the reaction and its new count.
         reaction: ReactionPayload,
     },
-    /// So much was changed while the client was away that it is not told one by one. New messages
-    /// came; what the program shows of the older ones it reads again.
+    /// Too many changes happened while the client was disconnected to deliver them individually.
+    /// New messages have been delivered, but the application should reload any older messages that
+    /// it displays.
     Outdated {
-        /// Where.
+        /// The conversation to reload.
         conversation: ConversationId,
     },
-    /// A user writes, or has stopped. Not every one arrives.
+    /// A user started or stopped typing. Delivery is best effort.
     Typing {
-        /// Where.
+        /// The conversation in which the user is typing.
         conversation: ConversationId,
-        /// Who, and for how long it holds.
+        /// The user, and how long the indicator stays valid.
         typing: TypingPayload,
     },
-    /// A member has read all up to a message, or a device of theirs has got it. The user's own other
-    /// devices say so too. Of several of one user and kind the highest counts; not every one arrives.
+    /// A member has read, or one of their devices has received, all messages up to a given one.
+    /// Includes receipts from this user's other devices. For each user and kind, the highest
+    /// receipt applies. Delivery is best effort.
     Receipt {
-        /// Where.
+        /// The conversation that the receipt applies to.
         conversation: ConversationId,
-        /// Who, and how far.
+        /// The member and their position.
         receipt: ReceiptPayload,
     },
-    /// The user wants something else of a conversation, said from any of their devices. This and the
-    /// next two may be missed by a program that is slow: it reads them when it starts.
+    /// The user changed their settings for a conversation, on any device. A slow application may
+    /// miss this event, `Me` and `Blocked`, and should read the current state at startup.
     Settings {
-        /// Which conversation.
+        /// The conversation that the settings apply to.
         conversation: ConversationId,
-        /// From now on.
+        /// The new settings.
         settings: ConversationSettingsPayload,
     },
-    /// The user's own profile or settings are others.
+    /// The user's own profile or settings changed.
     Me(Box<MePayload>),
-    /// The user blocks another, or no longer does.
+    /// The user blocked or unblocked another user.
     Blocked(BlockedPayload),
-    /// How a user is whom the program watches, or with whom it has a direct conversation. Of the
-    /// latter those who are offline from the start are not told. A program that reads too slowly gets
-    /// the last word only.
+    /// The presence of a watched user or of a direct conversation partner. Partners who are offline
+    /// from the start are not reported. A slow application receives only each user's latest
+    /// presence.
     Presence(PresencePayload),
-    /// The user is a member now.
+    /// The user joined a conversation.
     Joined(Box<JoinedPayload>),
-    /// Members, roles, settings or pins changed, or the conversation has another home.
+    /// Members, roles, settings or pins changed, or the conversation moved to another home.
     Updated {
-        /// Where.
+        /// The conversation that changed.
         conversation: ConversationId,
-        /// What changed. A program that reads too slowly gets several changes as one.
+        /// The changes. For a slow application, several updates are merged into one.
         update: Box<UpdatedPayload>,
     },
-    /// The user is no longer a member.
+    /// The user left a conversation or was removed from it.
     Left {
-        /// Where.
+        /// The conversation that the user left.
         conversation: ConversationId,
-        /// Who removed them; perhaps themselves.
+        /// The user who removed them, which may be the same user.
         by: String,
     },
-    /// The user has sent more than the tenant allows in a short time. Nothing is lost: messages stay
-    /// in the outbox, and the client sends them in order after the pause.
+    /// The user exceeded the tenant's rate limit. No messages are lost: they stay in the outbox,
+    /// and the client sends them in order after the delay.
     RateLimited {
-        /// The pause.
+        /// The delay before sending resumes.
         retry_after: Duration,
     },
-    /// An error that answers no request of this client.
+    /// An error that is not the response to a request from this client.
     Error(ErrorPayload),
-    /// The client gave up for good; nothing follows.
+    /// The client has stopped permanently. This is the last event.
     Closed {
-        /// For people.
+        /// Human-readable reason.
         why: String,
     },
 }
 
-/// Events that may wait when an edit, a deletion or a reaction comes.
+/// Queue length at which edits, deletions, reactions and other droppable events are discarded.
 const AMENDMENTS_MAX: usize = 8_192;
 
 #[derive(Debug)]
 pub(crate) struct Queue {
     capacity: usize,
     inner: Mutex<Inner>,
-    /// Told when there is something to read, or never will be.
+    /// Notified when an event is available or the queue has ended.
     readable: Notify,
-    /// Told when a queue that was full is half empty again.
+    /// Notified when a full queue has drained to half its capacity.
     room: Notify,
 }
 
@@ -152,7 +158,7 @@ struct Inner {
     ended: bool,
 }
 
-/// No room for a message now.
+/// The queue has no room for another message.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Full;
 
@@ -167,10 +173,10 @@ impl Queue {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
-    /// Adds an event. Only a message can be refused.
+    /// Adds an event. Only messages can be rejected.
     pub(crate) fn push(&self, event: Event) -> Result<(), Full> {
         let mut inner = self.lock();
         if inner.reader_gone {
@@ -197,7 +203,7 @@ impl Queue {
                     return Ok(());
                 }
             }
-            event => inner.make_way_for(event),
+            event => inner.coalesce_into(event),
         }
         inner.events.push_back(event);
         drop(inner);
@@ -205,13 +211,13 @@ impl Queue {
         Ok(())
     }
 
-    /// Nothing follows.
+    /// Marks the end of the event stream.
     pub(crate) fn end(&self) {
         self.lock().ended = true;
         self.readable.notify_one();
     }
 
-    /// Waits until a queue that refused a message has room again. Cancel safe.
+    /// Waits until a queue that rejected a message has room again. Cancel safe.
     pub(crate) async fn room(&self) {
         self.room.notified().await;
     }
@@ -231,9 +237,9 @@ impl Queue {
 }
 
 impl Inner {
-    /// Once the queue is long, older events that say less than this one go, and an older update of
-    /// the same conversation becomes part of it.
-    fn make_way_for(&mut self, event: &mut Event) {
+    /// If the queue is long, removes older events that `event` supersedes and merges older updates
+    /// of the same conversation into it.
+    fn coalesce_into(&mut self, event: &mut Event) {
         const LONG: usize = 256;
         if self.events.len() < LONG {
             return;
@@ -258,23 +264,26 @@ impl Inner {
     }
 }
 
-/// Two updates of one conversation as one.
+/// Merges two updates of the same conversation.
 fn merged(old: UpdatedPayload, new: UpdatedPayload) -> UpdatedPayload {
-    /// What became of a user.
-    enum Now {
-        In(Role),
-        Out,
-        Has(Role),
+    /// The net change to one user's membership.
+    enum MemberChange {
+        Added(Role),
+        Removed,
+        RoleChanged(Role),
     }
     let mut users = BTreeMap::new();
     for update in [&old, &new] {
         for AddedPayload { user_id, role } in &update.added {
-            users.insert(user_id.clone(), Now::In(*role));
+            users.insert(user_id.clone(), MemberChange::Added(*role));
         }
-        users.extend(update.removed.iter().map(|user| (user.clone(), Now::Out)));
+        users.extend(update.removed.iter().map(|user| (user.clone(), MemberChange::Removed)));
         for (user, role) in &update.roles {
-            let is_new = matches!(users.get(user), Some(Now::In(_)));
-            users.insert(user.clone(), if is_new { Now::In(*role) } else { Now::Has(*role) });
+            let is_new = matches!(users.get(user), Some(MemberChange::Added(_)));
+            users.insert(
+                user.clone(),
+                if is_new { MemberChange::Added(*role) } else { MemberChange::RoleChanged(*role) },
+            );
         }
     }
     let mut update = UpdatedPayload {
@@ -294,25 +303,26 @@ fn merged(old: UpdatedPayload, new: UpdatedPayload) -> UpdatedPayload {
     };
     for (user_id, now) in users {
         match now {
-            Now::In(role) => update.added.push(AddedPayload { user_id, role }),
-            Now::Out => update.removed.push(user_id),
-            Now::Has(role) => drop(update.roles.insert(user_id, role)),
+            MemberChange::Added(role) => update.added.push(AddedPayload { user_id, role }),
+            MemberChange::Removed => update.removed.push(user_id),
+            MemberChange::RoleChanged(role) => drop(update.roles.insert(user_id, role)),
         }
     }
     update
 }
 
-/// The stream of events of one client, for one reader. Dropping it makes the client forget what it
-/// would have delivered.
+/// A client's event stream, for a single reader. After it is dropped, the client discards all
+/// events.
 #[derive(Debug)]
 pub struct Events {
     pub(crate) queue: Arc<Queue>,
-    /// The client lives as long as someone reads it.
+    /// Keeps the client running while the stream exists.
     pub(crate) _shared: Arc<Shared>,
 }
 
 impl Events {
-    /// The next event; none when the client has ended and all was read. Cancel safe.
+    /// Waits for the next event. Returns `None` once the client has stopped and all events have
+    /// been read. Cancel safe.
     pub async fn next(&mut self) -> Option<Event> {
         loop {
             if let Some(event) = self.queue.pop() {
@@ -325,7 +335,7 @@ impl Events {
         }
     }
 
-    /// The next event, if it is already here.
+    /// Returns the next event if one is available, without waiting.
     pub fn try_next(&mut self) -> Option<Event> {
         self.queue.pop()
     }
@@ -360,7 +370,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_queue_refuses_messages_and_says_when_there_is_room() {
+    async fn a_full_queue_rejects_messages_and_signals_when_there_is_room() {
         let queue = Queue::new(2);
         assert_eq!(queue.push(message(1)), Ok(()));
         assert_eq!(queue.push(message(2)), Ok(()));
@@ -368,7 +378,7 @@ mod tests {
         assert_eq!(
             queue.push(disconnected()),
             Ok(()),
-            "what cannot be asked for again is never refused"
+            "events that cannot be requested again are never rejected"
         );
         assert!(queue.pop().is_some());
         queue.room().await;
@@ -382,7 +392,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reader_who_is_too_slow_gets_the_changes_of_a_conversation_as_one() {
+    async fn updates_of_a_conversation_are_merged_for_a_slow_reader() {
         let queue = Queue::new(2);
         for ver in 1..=10_000_u64 {
             let (came, went) = (format!("u{}", ver % 7), format!("u{}", (ver + 3) % 7));
@@ -401,7 +411,8 @@ mod tests {
                 members.remove(user);
             }
         }
-        // The last change of each user counts: 9,997 to 10,000 brought 1 to 4, and 0, 5, 6 went.
+        // Each user's last change wins: updates 9,997 to 10,000 added users 1 to 4, and users 0, 5
+        // and 6 were removed.
         let expected = ["u1", "u2", "u3", "u4"];
         assert_eq!(last, 10_000);
         assert!(members.iter().eq(expected), "{members:?}");

@@ -1,9 +1,10 @@
-//! What a program calls.
+//! The [`Client`] handle, which is the SDK's main entry point.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngCore as _, SeedableRng as _};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
@@ -18,29 +19,29 @@ use crate::presence::Presences;
 use crate::service::{Draft, Follows, Inputs, Receipts, Service, State, Typing};
 use crate::{Ack, Events, Http, Options};
 
-/// Why a message has no acknowledgement.
+/// The reason a message was not acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
-    /// The message breaks a limit or the edge refuses it for good. It was not appended by this
-    /// call.
+    /// The message exceeds a limit, or the edge rejected it permanently. This call did not append
+    /// it.
     #[error("{code}: {message}")]
     Refused {
-        /// For programs.
+        /// Machine-readable error code.
         code: ErrorCode,
-        /// For people.
+        /// Human-readable description.
         message: String,
     },
     /// The outbox is full ([`Options::outbox_messages`]). Nothing was sent.
     #[error("the outbox is full")]
     Full,
-    /// The client ended first. Whether the message was appended is unknown; the same
-    /// `client_msg_id` again tells.
-    #[error("the client ended: {0}")]
+    /// The client stopped before an acknowledgement arrived, so the message may or may not have
+    /// been appended. Resend it with the same `client_msg_id` to find out.
+    #[error("the client has stopped: {0}")]
     Closed(String),
 }
 
-/// One user on one device. Cheap to clone; the connection ends when the last clone and the
-/// [`Events`] are dropped, or with [`Client::close`].
+/// A client for one user on one device. Cheap to clone. The connection closes when the last clone
+/// and the [`Events`] are dropped, or on [`Client::close`].
 #[derive(Clone, Debug)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -68,14 +69,14 @@ impl Drop for Shared {
 }
 
 impl Client {
-    /// Starts a client. It connects in the background, and goes on trying until it is closed or
-    /// refused for good; messages may be sent at once.
+    /// Starts a client. It connects in the background and keeps retrying until it is closed or
+    /// permanently rejected. Messages can be sent immediately.
     #[must_use]
     pub fn connect(options: Options) -> (Self, Events) {
         let mut rng = rng(options.seed);
         let queue = Queue::new(options.event_messages);
         let http = Http::new(&options);
-        // Never full: whoever puts a message in has a permit of the outbox.
+        // This channel never fills up, because every message in it holds an outbox permit.
         let (drafts, inbox) = mpsc::channel(options.outbox_messages.max(1));
         let follows = Arc::new(Follows::default());
         let (state_out, state) = watch::channel(State::Connecting);
@@ -97,7 +98,7 @@ impl Client {
         let service =
             Service::new(options, http.clone(), queue.clone(), inputs, state_out, service_rng);
         let guard = done.clone().drop_guard();
-        // Ends by `cancel`; `done` tells whoever closes.
+        // `cancel` stops the task, and `done` signals its exit to `close`.
         tokio::spawn(async move {
             let _guard = guard;
             Box::pin(service.run()).await;
@@ -117,15 +118,15 @@ impl Client {
         (Self { shared: shared.clone(), http }, Events { queue, _shared: shared })
     }
 
-    /// Sends a text and waits until it is durable. Waits for room while the outbox is full.
+    /// Sends a text message and waits until it is durable. If the outbox is full, first waits for
+    /// room.
     ///
     /// # Errors
-    /// [`SendError`]; connection losses and retryable refusals are not errors, they only take
-    /// longer.
+    /// See [`SendError`]. Lost connections and retryable rejections only delay the result.
     ///
     /// # Cancel safety
-    /// Dropped while it waits for room, nothing is sent; dropped later, the message stays in the
-    /// outbox and is sent.
+    /// If the future is dropped while waiting for room, nothing is sent. If it is dropped later,
+    /// the message stays in the outbox and is still sent.
     pub async fn send(
         &self,
         conversation: ConversationId,
@@ -135,14 +136,14 @@ impl Client {
         self.queue(conversation, self.new_message_id(), payload).await?.await
     }
 
-    /// Puts a message into the outbox, behind those already there for its conversation, and gives
-    /// what will be its acknowledgement. Waits for room while the outbox is full.
+    /// Appends a message to its conversation's queue in the outbox and returns a future for the
+    /// acknowledgement. If the outbox is full, first waits for room.
     ///
     /// # Errors
-    /// When the message breaks a limit or the client has ended.
+    /// Fails if the message exceeds a limit or the client has stopped.
     ///
     /// # Cancel safety
-    /// Dropped before it returns, nothing is sent.
+    /// If the future is dropped before it completes, nothing is sent.
     pub async fn queue(
         &self,
         conversation: ConversationId,
@@ -154,10 +155,10 @@ impl Client {
         self.put(conversation, client_msg_id, payload, permit)
     }
 
-    /// As [`Client::queue`], without waiting.
+    /// Like [`Client::queue`], but does not wait for room.
     ///
     /// # Errors
-    /// As [`Client::queue`], and [`SendError::Full`].
+    /// The errors of [`Client::queue`], and [`SendError::Full`].
     pub fn try_queue(
         &self,
         conversation: ConversationId,
@@ -187,12 +188,12 @@ impl Client {
         }
     }
 
-    /// From now on messages of this conversation are delivered after seq `after`: those that are
-    /// already there, and all that come. Without it, live messages are delivered from the first
-    /// that arrives. Already delivered ones do not come again.
+    /// Delivers this conversation's messages with a `seq` greater than `after`, both existing and
+    /// future ones. Without this call, delivery starts at the first live message. Messages that
+    /// were already delivered are not repeated.
     ///
     /// # Errors
-    /// When the client has ended.
+    /// Fails if the client has stopped.
     pub fn follow(&self, conversation: ConversationId, after: u64) -> Result<(), SendError> {
         if self.shared.drafts.is_closed() {
             return Err(SendError::Closed(self.why_closed()));
@@ -201,37 +202,40 @@ impl Client {
         Ok(())
     }
 
-    /// Tells the other members that the user writes, or has stopped. Say it again every few seconds
-    /// while it lasts; the edge passes on what is news. It may be lost.
+    /// Notifies the other members that the user started or stopped typing. Call it every few
+    /// seconds while the user types; the edge filters out redundant notifications. Delivery is best
+    /// effort.
     pub fn typing(&self, conversation: ConversationId, active: bool) {
         self.shared.typing.set(conversation, active);
     }
 
-    /// Says that the user has read all up to this message. Others see it, the user's other devices
-    /// count it, and it is kept. Cheap: of several only the highest is sent, at most once a second.
+    /// Marks all messages up to `seq` as read. The receipt is stored and is visible to other
+    /// members and to the user's other devices. Cheap to call: only the highest receipt is sent, at
+    /// most once per second.
     pub fn read(&self, conversation: ConversationId, seq: u64) {
-        self.shared.receipts.say(conversation, ReceiptKind::Read, seq);
+        self.shared.receipts.record(conversation, ReceiptKind::Read, seq);
     }
 
-    /// Says that this device has got all up to this message. What is [read](Client::read) need not
-    /// be said.
+    /// Marks all messages up to `seq` as delivered to this device. Not needed for messages marked
+    /// as [read](Client::read).
     pub fn delivered(&self, conversation: ConversationId, seq: u64) {
-        self.shared.receipts.say(conversation, ReceiptKind::Delivered, seq);
+        self.shared.receipts.record(conversation, ReceiptKind::Delivered, seq);
     }
 
-    /// How others see the user from this device on; `Online` when the program says nothing. Holds
-    /// until the program says something else, over all sessions.
+    /// Sets the presence that this device reports for the user. The default is `Online`. The choice
+    /// persists across sessions until it is set again.
     pub fn set_presence(&self, choice: PresenceChoice) {
         self.shared.presences.set(choice);
     }
 
-    /// From now on [`Event::Presence`](crate::Event::Presence) tells how these users are: once for
-    /// each, and on every change. At most 1,000 users in all.
+    /// Subscribes to the presence of these users. [`Event::Presence`](crate::Event::Presence) is
+    /// delivered once for each user and then on every change. At most 1,000 users can be watched in
+    /// total.
     pub fn watch_presence(&self, users: impl IntoIterator<Item = UserId>) {
         self.shared.presences.watch(users);
     }
 
-    /// The inverse of [`Client::watch_presence`].
+    /// Cancels subscriptions made with [`Client::watch_presence`].
     pub fn unwatch_presence(&self, users: impl IntoIterator<Item = UserId>) {
         self.shared.presences.unwatch(users);
     }
@@ -243,28 +247,28 @@ impl Client {
         }
     }
 
-    /// What a message may be called: 32 hexadecimal digits that nobody draws twice.
+    /// Generates a random message id of 32 hexadecimal digits.
     #[must_use]
     pub fn new_message_id(&self) -> ClientMsgId {
         let mut bytes = [0; 16];
-        self.shared.rng.lock().unwrap_or_else(PoisonError::into_inner).fill_bytes(&mut bytes);
+        self.shared.rng.lock().fill_bytes(&mut bytes);
         let text = uuid::Builder::from_random_bytes(bytes).into_uuid().simple().to_string();
-        ClientMsgId::new(text).expect("32 hexadecimal digits are an id")
+        ClientMsgId::new(text).expect("32 hexadecimal digits are a valid id")
     }
 
-    /// How the connection is.
+    /// Returns the current connection state.
     #[must_use]
     pub fn state(&self) -> State {
         self.shared.state.borrow().clone()
     }
 
-    /// Waits until there is a session.
+    /// Waits until a session is established.
     ///
     /// # Errors
-    /// When the client has ended.
+    /// Fails if the client has stopped.
     ///
     /// # Cancel safety
-    /// Cancel safe.
+    /// This method is cancel safe.
     pub async fn ready(&self) -> Result<(), SendError> {
         let mut state = self.shared.state.clone();
         let reached = state
@@ -276,22 +280,23 @@ impl Client {
         }
     }
 
-    /// Groups, members, history, inbox: with this client's edges and tokens.
+    /// Returns the HTTP client for groups, members, history and the inbox. It uses this client's
+    /// edges and tokens.
     #[must_use]
     pub fn http(&self) -> &Http {
         &self.http
     }
 
-    /// Ends the client, politely where there is a session, within a second. What is not
-    /// acknowledged fails with [`SendError::Closed`].
+    /// Stops the client within a second, closing any open session gracefully. Unacknowledged
+    /// messages fail with [`SendError::Closed`].
     pub async fn close(&self) {
         self.shared.cancel.cancel();
         self.shared.done.cancelled().await;
     }
 }
 
-/// The acknowledgement of a message that is in the outbox. Dropping it changes nothing for the
-/// message.
+/// A future that resolves to the acknowledgement of a queued message. Dropping it does not cancel
+/// the message.
 #[derive(Debug)]
 pub struct Pending(oneshot::Receiver<Result<Ack, SendError>>);
 
@@ -307,8 +312,8 @@ impl Future for Pending {
 
 fn rng(seed: Option<u64>) -> SmallRng {
     let seed = seed.unwrap_or_else(|| {
-        // Without entropy the ids of two clients might meet: then no client at all.
-        getrandom::u64().expect("the operating system gives random numbers")
+        // Without entropy, two clients could generate the same message ids, so panic instead.
+        getrandom::u64().expect("the operating system provides random numbers")
     });
     SmallRng::seed_from_u64(seed)
 }

@@ -1,9 +1,10 @@
-//! Groups, members, history and inbox over HTTP, at whatever edge answers.
+//! HTTP client for groups, members, history and the inbox, with failover between edges.
 //!
-//! A request goes to the preferred edge; when that one cannot be reached or says to come back
-//! later, to the next, until it is answered or [`crate::Options::http_timeout`] is over. Everything
-//! here may be repeated without harm, but for one thing: when the answer to [`Http::create_group`]
-//! is lost, a second, empty group may be left behind. The same holds for hooks, bots and uploads.
+//! A request goes to the preferred edge first. If that edge is unreachable or returns a retryable
+//! error, the request moves on to the next, until it gets a response or
+//! [`crate::Options::http_timeout`] elapses. Requests are safe to retry, with one exception: if the
+//! response to [`Http::create_group`] is lost, a second, empty group may be left behind. The same
+//! applies to hooks, bots and uploads.
 
 mod groups;
 mod hooks;
@@ -39,41 +40,41 @@ pub use moderation::{Evidence, Report, ReportAction, ReportPage};
 pub use push::{PushAddress, WebPushKeys, WebPushSubscription};
 pub use search::{Hit, Search, SearchPage};
 pub use transport::connect;
-pub(crate) use transport::{Answer, Transport};
+pub(crate) use transport::{CallResult, Transport};
 
-/// One attempt at one edge. Longer than an edge waits for a home that is being taken over.
+/// Timeout of one attempt at one edge. Longer than an edge waits for a shard takeover.
 const ATTEMPT: Duration = Duration::from_secs(20);
 
-/// Why a request has no answer.
+/// An error from an HTTP request.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum HttpError {
-    /// The edge refuses it for good. Nothing was changed.
+    /// The edge rejected the request permanently. Nothing was changed.
     #[error("{code}: {detail}")]
     Refused {
-        /// For programs.
+        /// Machine-readable error code.
         code: ErrorCode,
-        /// For people.
+        /// Human-readable description.
         detail: String,
     },
-    /// Nobody answered in time. Whether anything was changed is unknown.
-    #[error("no edge answered within {seconds} s: {last}", seconds = .timeout.as_secs())]
+    /// The request did not succeed at any edge in time. It may or may not have taken effect.
+    #[error("no edge responded within {seconds} s: {last}", seconds = .timeout.as_secs())]
     TimedOut {
-        /// How long it was tried.
+        /// The total time allowed for the request.
         timeout: Duration,
-        /// What the last attempt came to.
+        /// The error from the last attempt.
         last: String,
     },
-    /// The answer is not what the protocol says. Whether anything was changed is unknown.
-    #[error("{url} answered with status {status} and something that is not the protocol's")]
+    /// The response violates the protocol. The request may or may not have taken effect.
+    #[error("{url} returned a malformed response with status {status}")]
     Garbled {
-        /// Who.
+        /// The URL of the edge.
         url: String,
-        /// How.
+        /// The HTTP status code.
         status: u16,
     },
 }
 
-/// The HTTP side of a client; also of use alone. Cheap to clone.
+/// A client for the HTTP API. It can also be used on its own, without a session. Cheap to clone.
 #[derive(Clone)]
 pub struct Http {
     transport: Transport,
@@ -89,7 +90,7 @@ impl std::fmt::Debug for Http {
     }
 }
 
-/// What one attempt came to.
+/// The outcome of one attempt.
 enum Outcome {
     Done(Bytes),
     Final(HttpError),
@@ -97,7 +98,8 @@ enum Outcome {
 }
 
 impl Http {
-    /// With the edges, tokens and timeout of these options. Connects when it is asked something.
+    /// Creates a client with the edges, tokens and timeout from `options`. Connects on the first
+    /// request.
     #[must_use]
     pub fn new(options: &Options) -> Self {
         Self {
@@ -109,17 +111,17 @@ impl Http {
         }
     }
 
-    /// The same, with edges of its own: to ask one region, say.
+    /// Returns a copy that uses different edges, for example to query a specific region.
     #[must_use]
     pub fn at(&self, endpoints: Arc<dyn Endpoints>) -> Self {
         Self { endpoints, ..self.clone() }
     }
 
-    /// A page of a thread: the message that started it, then the replies. Bounds as in
+    /// Fetches a page of a thread: the root message, then its replies. The bounds work as in
     /// [`Http::history`].
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn thread(
         &self,
         conversation: ConversationId,
@@ -132,10 +134,11 @@ impl Http {
         self.get(&page(path, before, after, limit)).await
     }
 
-    /// A page of messages, oldest first. Neither bound: the newest page.
+    /// Fetches a page of messages, oldest first. Without `before` or `after`, fetches the newest
+    /// page.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn history(
         &self,
         conversation: ConversationId,
@@ -147,10 +150,11 @@ impl Http {
         self.get(&page(path, before, after, limit)).await
     }
 
-    /// How far the members are. Of a conversation with more than 200: the user alone.
+    /// Fetches the members' receipts. In a conversation with more than 200 members, returns only
+    /// the user's own.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn receipts(
         &self,
         conversation: ConversationId,
@@ -158,10 +162,10 @@ impl Http {
         self.get(&format!("/v1/conversations/{conversation}/receipts")).await
     }
 
-    /// Changes what a message of the user says. Repeated under the same name it is one edit.
+    /// Edits one of the user's messages. Retries with the same `client_msg_id` count as one edit.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn edit(
         &self,
         conversation: ConversationId,
@@ -172,10 +176,10 @@ impl Http {
         self.request(Method::PATCH, &path, Some(print(edit))).await
     }
 
-    /// Deletes a message: the user's own, or as an admin anyone's.
+    /// Deletes a message. Users can delete their own messages, and admins can delete any message.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn delete(
         &self,
         conversation: ConversationId,
@@ -188,10 +192,10 @@ impl Http {
         self.request(Method::DELETE, &path, None).await
     }
 
-    /// Reacts to a message, or takes the reaction back.
+    /// Adds a reaction to a message, or removes it if `active` is false.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn react(
         &self,
         conversation: ConversationId,
@@ -205,10 +209,10 @@ impl Http {
         self.request(method, &path, None).await
     }
 
-    /// All messages after `after`, oldest first, page by page.
+    /// Fetches all messages after `after`, oldest first, following pagination.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn history_after(
         &self,
         conversation: ConversationId,
@@ -223,7 +227,7 @@ impl Http {
                 return Ok(all);
             };
             all.extend(page.messages);
-            // A page that does not move on would be asked for for ever.
+            // Stop if a page makes no progress, which would otherwise loop forever.
             if !page.has_more || last <= after {
                 return Ok(all);
             }
@@ -231,10 +235,10 @@ impl Http {
         }
     }
 
-    /// All conversations of the user, page by page.
+    /// Fetches all of the user's conversations, following pagination.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn inbox(&self) -> Result<Vec<InboxEntry>, HttpError> {
         let base = format!("/v1/inbox?limit={}", wire::limits::INBOX_PAGE_MAX);
         let mut page: InboxResponse = self.get(&base).await?;
@@ -246,23 +250,23 @@ impl Http {
         Ok(all)
     }
 
-    /// A stream token for a device, from one given edge, tried once.
+    /// Requests a stream token for a device from the edge at `url`, without retrying.
     pub(crate) async fn stream_token(
         &self,
         url: &str,
         identity: &str,
         device: &str,
-    ) -> Result<String, Answer> {
+    ) -> Result<String, CallResult> {
         let request = StreamTokenRequest { device_id: Some(device.to_owned()) };
         let answer = self
             .transport
             .call(url, Method::POST, "/v1/ws/token", identity, Some(print(&request)))
             .await;
         match answer {
-            Answer::Said { status, body } if status.is_success() => {
+            CallResult::Responded { status, body } if status.is_success() => {
                 match serde_json::from_slice::<StreamTokenResponse>(&body) {
                     Ok(response) => Ok(response.token),
-                    Err(_) => Err(Answer::Said { status, body }),
+                    Err(_) => Err(CallResult::Responded { status, body }),
                 }
             }
             other => Err(other),
@@ -281,7 +285,7 @@ impl Http {
         self.request(Method::GET, path, None).await
     }
 
-    /// Asks for what has no answer but that it is done.
+    /// Sends a request and discards the response body.
     async fn done(&self, method: Method, path: &str) -> Result<(), HttpError> {
         self.answer(method, path, None).await.map(drop)
     }
@@ -296,7 +300,7 @@ impl Http {
         serde_json::from_slice(&answer).map_err(|_| HttpError::Garbled { url, status: 200 })
     }
 
-    /// The body of the answer, and whose it is.
+    /// Sends a request with failover. Returns the URL of the responding edge and the response body.
     async fn answer(
         &self,
         method: Method,
@@ -324,7 +328,8 @@ impl Http {
                         rotation.suggest(&url, &alternatives);
                     }
                     Err(_) => {
-                        last = format!("{url}: no answer within {} s", ATTEMPT.min(left).as_secs())
+                        last =
+                            format!("{url}: no response within {} s", ATTEMPT.min(left).as_secs())
                     }
                 }
             }
@@ -350,29 +355,30 @@ impl Http {
             Err(error) => return elsewhere(error.to_string()),
         };
         match self.transport.call(url, method.clone(), path, &token, body).await {
-            Answer::Nobody(why) => elsewhere(why),
-            Answer::Said { status, body } if status.is_success() => Outcome::Done(body),
-            Answer::Said { status, body } => refusal(url, status, &body),
+            CallResult::NoResponse(why) => elsewhere(why),
+            CallResult::Responded { status, body } if status.is_success() => Outcome::Done(body),
+            CallResult::Responded { status, body } => refusal(url, status, &body),
         }
     }
 }
 
-/// Plain requests to whatever speaks HTTP beside the protocol: the control API of a local mesh,
-/// admin listeners.
+/// A minimal HTTP client for endpoints outside the chat protocol, such as a local mesh's control
+/// API and the admin listeners.
 #[derive(Clone)]
 pub struct Plain(Transport);
 
 impl Plain {
-    /// Connects when it is asked something.
+    /// Creates a client that connects on the first request.
     #[must_use]
     pub fn new(net: Arc<dyn net::Net>) -> Self {
         Self(Transport::new(net, Trust::system()))
     }
 
-    /// One request, tried once; gives status and body, whatever the status.
+    /// Sends one request without retrying. Returns the status and body, even for an error status.
     ///
     /// # Errors
-    /// In words for people, when nobody answered. Whether anything was changed is unknown then.
+    /// Returns a human-readable description if no response was received. The request may or may not
+    /// have taken effect.
     pub fn call<'a>(
         &'a self,
         method: Method,
@@ -382,8 +388,8 @@ impl Plain {
     ) -> BoxFuture<'a, Result<(StatusCode, Bytes), String>> {
         Box::pin(async move {
             match self.0.call(url, method, path, bearer, None).await {
-                Answer::Said { status, body } => Ok((status, body)),
-                Answer::Nobody(why) => Err(why),
+                CallResult::Responded { status, body } => Ok((status, body)),
+                CallResult::NoResponse(why) => Err(why),
             }
         })
     }
@@ -402,11 +408,13 @@ impl Plain {
 
 fn refusal(url: &str, status: StatusCode, body: &[u8]) -> Outcome {
     match serde_json::from_slice::<Problem>(body) {
-        Ok(problem) if is_elsewhere(problem.code, &problem.alternatives) => Outcome::Elsewhere {
-            why: format!("{}: {}", problem.code, problem.detail),
-            alternatives: problem.alternatives,
-            retry_after: problem.retry_after_ms.map(Duration::from_millis),
-        },
+        Ok(problem) if is_worth_retrying(problem.code, &problem.alternatives) => {
+            Outcome::Elsewhere {
+                why: format!("{}: {}", problem.code, problem.detail),
+                alternatives: problem.alternatives,
+                retry_after: problem.retry_after_ms.map(Duration::from_millis),
+            }
+        }
         Ok(Problem { code, detail, .. }) => Outcome::Final(HttpError::Refused { code, detail }),
         Err(_) if status.is_server_error() => Outcome::Elsewhere {
             why: format!("status {}", status.as_u16()),
@@ -419,9 +427,9 @@ fn refusal(url: &str, status: StatusCode, body: &[u8]) -> Outcome {
     }
 }
 
-/// Whether another edge, or the same one later, may do better. `internal` hides an unknown outcome:
-/// asked again.
-pub(crate) fn is_elsewhere(code: ErrorCode, alternatives: &[String]) -> bool {
+/// Returns whether a retry, at another edge or later at the same one, may succeed. `internal` is
+/// retried because it means that the outcome is unknown.
+pub(crate) fn is_worth_retrying(code: ErrorCode, alternatives: &[String]) -> bool {
     match code {
         ErrorCode::WrongZone => !alternatives.is_empty(),
         ErrorCode::TokenExpired | ErrorCode::Internal => true,
@@ -429,7 +437,7 @@ pub(crate) fn is_elsewhere(code: ErrorCode, alternatives: &[String]) -> bool {
     }
 }
 
-/// The path of a page of messages.
+/// Appends the pagination parameters for messages to `path`.
 fn page(path: String, before: Option<u64>, after: Option<u64>, limit: u16) -> String {
     let mut path = format!("{path}?limit={limit}");
     before.inspect(|seq| path += &format!("&before={seq}"));
@@ -441,7 +449,7 @@ fn print(value: &impl Serialize) -> Bytes {
     serde_json::to_vec(value).expect("plain data in memory always serializes").into()
 }
 
-/// For one value of a query string.
+/// Percent-encodes a query string value.
 #[must_use]
 pub fn encode(text: &str) -> String {
     use std::fmt::Write as _;
@@ -449,7 +457,7 @@ pub fn encode(text: &str) -> String {
         if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
             out.push(char::from(byte));
         } else {
-            write!(out, "%{byte:02X}").expect("a String takes everything");
+            write!(out, "%{byte:02X}").expect("writing to a String cannot fail");
         }
         out
     })

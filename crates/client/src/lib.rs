@@ -1,29 +1,29 @@
-//! The Rust SDK: one user on one device, at whatever edge answers.
+//! The Rust SDK for Hearth: a client for one user on one device, with automatic failover between
+//! edges.
 //!
-//! A [`Client`] keeps one WebSocket to one edge of the mesh. When it breaks, or the edge asks it to
-//! go, the client connects to the next edge with jittered backoff and goes on there: it shows the
-//! ticket of the old session (`resume`), asks for what it missed, and sends again, unchanged, what
-//! was not acknowledged. What comes out of [`Events`] is therefore the same as if nothing had
-//! happened: every message of a conversation once, in `seq` order, without holes, and what became
-//! of the earlier ones.
+//! A [`Client`] keeps one WebSocket open to one edge of the mesh. When the connection fails or the
+//! edge redirects it, the client connects to the next edge with jittered backoff. There it presents
+//! the previous session's ticket (`resume`), requests the events it missed, and resends
+//! unacknowledged messages unchanged. [`Events`] therefore yields the same stream as without the
+//! interruption: every message of a conversation once, in `seq` order and without gaps, along with
+//! the changes to earlier messages.
 //!
-//! In the order of a message's way:
+//! The modules, in the order in which a message passes through them:
 //!
-//! | module | what it does |
+//! | module | purpose |
 //! |---|---|
-//! | [`endpoint`] | where the edges are and who the user is, asked anew before every connection and before a token ends |
-//! | [`Nearest`] | the edges of a mesh, the nearest first |
-//! | [`Trust`] | who vouches for the names of `https://` edges |
-//! | `handle` | [`Client`]: what a program calls |
-//! | `outbox` | what is not yet acknowledged, in order, per conversation |
-//! | `rotation` | which edge is next, and when |
-//! | `dial` | one attempt: lookup, TCP, token, upgrade, `hello` |
+//! | [`endpoint`] | sources of edge URLs and tokens, queried before every connection and before a token expires |
+//! | [`Nearest`] | discovers the edges of a mesh and sorts them by latency |
+//! | [`Trust`] | the certificate authorities trusted for `https://` edges |
+//! | `handle` | [`Client`], the application's entry point |
+//! | `outbox` | unacknowledged messages, in order per conversation |
+//! | `rotation` | edge selection and reconnect backoff |
+//! | `dial` | one connection attempt: lookup, TCP, token, upgrade, `hello` |
 //! | `service` | the task that owns the connection |
-//! | `order` | `seq` order per conversation: duplicates dropped, holes asked for |
-//! | `changes` | edits, deletions, reactions and members, in the order of `ver` |
-//! | `events` | [`Events`]: what a program reads |
-//! | [`http`](mod@http) | groups, members, history, inbox; push, search, files, hooks, reports |
-//!
+//! | `order` | `seq` order per conversation: drops duplicates and repairs gaps |
+//! | `changes` | edits, deletions, reactions and membership changes, in `ver` order |
+//! | `events` | [`Events`], the stream that the application reads |
+//! | [`http`](mod@http) | groups, members, history, inbox, push, search, files, hooks and reports |
 //!
 //! ```no_run
 //! # use hearth_client as client;

@@ -1,113 +1,123 @@
-//! The nearest edge first: any edge names the others (`GET /v1/config`), and each is measured.
+//! Latency-based edge selection. Discovers edges through `GET /v1/config` and measures the
+//! round-trip time to each.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ::http::Method;
 use async_trait::async_trait;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use wire::client::http::ConfigResponse;
 
-use crate::http::{Answer, Transport};
-use crate::rotation::may_name;
+use crate::http::{CallResult, Transport};
+use crate::rotation::may_redirect;
 use crate::{Endpoints, Trust};
 
-/// An edge that does not answer within this comes last.
-const ANSWER_WAIT: Duration = Duration::from_secs(2);
-/// The order is kept for so long, if the program does not say otherwise: a client that reconnects
-/// does not wait for measurements.
-const KEPT: Duration = Duration::from_secs(10 * 60);
-/// An edge is left for another whose round trip is at most half as long, and shorter by this.
-const CLEARLY: Duration = Duration::from_millis(5);
-/// Round trips of which the shortest counts.
-const TRIPS: usize = 2;
-/// Edges that are measured at most.
+/// An edge that does not respond within this time is sorted last.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Default lifetime of the cached order. The cache lets a client reconnect without waiting for
+/// measurements.
+const CACHE_TTL: Duration = Duration::from_secs(10 * 60);
+/// The client switches to another edge only if its round-trip time is at most half the current one
+/// and at least this much shorter.
+const RTT_GAIN_MIN: Duration = Duration::from_millis(5);
+/// Number of round trips measured per edge. The shortest is used.
+const RTT_SAMPLES: usize = 2;
+/// Maximum number of edges to measure.
 const EDGES_MAX: usize = 32;
 
-/// The edges of a mesh in the order of their round trips, given the URL of one or a few of them.
+/// Discovers the edges of a mesh from one or more seed URLs and sorts them by round-trip time.
 ///
-/// It asks all that it knows which edges there are, and measures each over a connection that is
-/// open already. An edge that may not serve the user's tenant says so when the client comes, and
-/// names others.
+/// Every known edge is queried for the list of edges, and each is measured over an already
+/// established connection. An edge that may not serve the user's tenant rejects the client when it
+/// connects and suggests alternatives.
 ///
-/// It measures again now and then. A client whose edge is clearly further away than another one
-/// goes there.
+/// Measurements are repeated periodically. The client switches edges when another one is clearly
+/// closer.
 pub struct Nearest {
     kept: Duration,
     transport: Transport,
     seeds: Vec<String>,
-    found: Mutex<Option<Found>>,
+    found: Mutex<Option<Measurements>>,
 }
 
-struct Found {
+struct Measurements {
     at: Instant,
     edges: Vec<String>,
-    /// Of those that answered.
+    /// Round-trip times of the edges that responded.
     trips: BTreeMap<String, Duration>,
 }
 
 impl Nearest {
-    /// Connects when it is asked. `seeds` are URLs of edges, as in [`crate::fixed`].
+    /// Creates an edge source that connects on first use. `seeds` are edge URLs, as in
+    /// [`crate::fixed`].
     #[must_use]
     pub fn new(net: Arc<dyn net::Net>, trust: Trust, seeds: Vec<String>) -> Self {
-        Self { kept: KEPT, transport: Transport::new(net, trust), seeds, found: Mutex::default() }
+        Self {
+            kept: CACHE_TTL,
+            transport: Transport::new(net, trust),
+            seeds,
+            found: Mutex::default(),
+        }
     }
 
-    /// Measures so often, and not every ten minutes.
+    /// Sets the interval between measurements. The default is ten minutes.
     #[must_use]
     pub fn measured_every(self, interval: Duration) -> Self {
         Self { kept: interval, ..self }
     }
 
-    /// Measures anew when the edges are asked for next: the device is in another network, say.
+    /// Expires the cached measurements so that the next lookup measures again, for example after
+    /// the device has changed networks.
     pub fn forget(&self) {
-        if let Some(found) = &mut *self.found.lock().unwrap_or_else(PoisonError::into_inner) {
-            // What was found still names edges to ask.
+        if let Some(found) = &mut *self.found.lock() {
+            // Keep the discovered edges as candidates for the next measurement.
             found.at = found.at.checked_sub(self.kept).unwrap_or(found.at);
         }
     }
 
     fn kept(&self) -> (Vec<String>, bool) {
-        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = self.found.lock();
         let found = found.as_ref();
         let is_fresh = found.is_some_and(|found| found.at.elapsed() < self.kept);
         (found.map(|found| found.edges.clone()).unwrap_or_default(), is_fresh)
     }
 
-    /// What one edge says, and how long it takes to say it.
-    async fn ask(&self, url: &str) -> Option<(ConfigResponse, Duration)> {
-        let (mut said, mut shortest) = (None, Duration::MAX);
-        for _ in 0..=TRIPS {
+    /// Fetches an edge's configuration and measures its round-trip time.
+    async fn probe(&self, url: &str) -> Option<(ConfigResponse, Duration)> {
+        let (mut latest, mut shortest) = (None, Duration::MAX);
+        for _ in 0..=RTT_SAMPLES {
             let started = Instant::now();
             let answer = self.transport.call(url, Method::GET, "/v1/config", "", None);
-            let answer = timeout(ANSWER_WAIT, answer).await.ok()?;
-            let Answer::Said { status, body } = answer else { return None };
+            let answer = timeout(PROBE_TIMEOUT, answer).await.ok()?;
+            let CallResult::Responded { status, body } = answer else { return None };
             let mut config: ConfigResponse =
                 serde_json::from_slice(&body).ok().filter(|_| status.is_success())?;
-            config.edges.retain(|edge| may_name(url, &edge.url));
-            // The first one opens the connection.
-            if said.replace(config).is_some() {
+            config.edges.retain(|edge| may_redirect(url, &edge.url));
+            // Do not count the first request, which includes connection setup.
+            if latest.replace(config).is_some() {
                 shortest = shortest.min(started.elapsed());
             }
         }
-        said.map(|config| (config, shortest))
+        latest.map(|config| (config, shortest))
     }
 
-    /// The first edge, when that is clearly nearer than this one.
+    /// Returns the nearest edge if it is clearly closer than `current`.
     fn nearer_than(&self, current: &str) -> Option<String> {
-        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        let Found { edges, trips, .. } = found.as_ref()?;
+        let found = self.found.lock();
+        let Measurements { edges, trips, .. } = found.as_ref()?;
         let first = edges.first()?;
-        // Of an edge that serves a session and measures none, nothing is known.
+        // Without a measurement of the current edge there is nothing to compare with.
         let (near, here) = (trips.get(first)?, trips.get(current)?);
-        (*near * 2 <= *here && *near + CLEARLY <= *here).then(|| first.clone())
+        (*near * 2 <= *here && *near + RTT_GAIN_MIN <= *here).then(|| first.clone())
     }
 
     async fn measure(&self, known: BTreeSet<String>) -> Vec<(Duration, String, ConfigResponse)> {
         let asked = known.into_iter().take(EDGES_MAX).map(|url| async move {
-            let (config, trip) = self.ask(&url).await?;
+            let (config, trip) = self.probe(&url).await?;
             Some((trip, url, config))
         });
         join_all(asked).await.into_iter().flatten().collect()
@@ -133,12 +143,12 @@ impl Endpoints for Nearest {
         }
         let trips = measured.iter().map(|(trip, url, _)| (url.clone(), *trip)).collect();
         let mut edges: Vec<_> = measured.into_iter().map(|(_, url, _)| url).collect();
-        // The network may be bad, and not they.
+        // Keep edges that did not respond, because the local network may be at fault.
         let silent = named.into_iter().chain(self.seeds.iter().cloned());
         let silent: BTreeSet<_> = silent.filter(|url| !edges.contains(url)).collect();
         edges.extend(silent);
-        let found = Found { at: Instant::now(), edges: edges.clone(), trips };
-        *self.found.lock().unwrap_or_else(PoisonError::into_inner) = Some(found);
+        let found = Measurements { at: Instant::now(), edges: edges.clone(), trips };
+        *self.found.lock() = Some(found);
         edges
     }
 

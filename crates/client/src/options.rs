@@ -1,4 +1,4 @@
-//! What a program chooses.
+//! Client configuration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,64 +8,66 @@ use wire::{ConversationId, DeviceId};
 
 use crate::{Endpoints, Tokens, Trust};
 
-/// What a client reads from its session.
+/// Selects the frames that a client processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Read {
-    /// All that the edge sends, as [`crate::Event`]s.
+    /// Deliver everything that the edge sends as [`crate::Event`]s.
     Everything,
-    /// Only what answers its own frames. For senders in bulk: messages are skipped unread.
+    /// Skip incoming messages without decoding them, but still process responses to this client's
+    /// own frames. Intended for bulk senders.
     Acks,
 }
 
-/// What a client needs, and its bounds.
+/// A client's dependencies, limits and timeouts.
 #[derive(Clone)]
 pub struct Options {
-    /// The sockets.
+    /// The network used to open sockets.
     pub net: Arc<dyn net::Net>,
-    /// Who vouches for the names of `https://` edges.
+    /// The certificate authorities trusted for `https://` edges.
     pub trust: Trust,
-    /// Where the edges are.
+    /// The source of edge URLs.
     pub endpoints: Arc<dyn Endpoints>,
-    /// Who the user is.
+    /// The source of the user's identity tokens.
     pub tokens: Arc<dyn Tokens>,
-    /// Asked for when the token names no device: then a stream token is fetched first, one request
-    /// more per connection.
+    /// The device id to use if the token does not contain one. If set, the client fetches a stream
+    /// token first, which costs one extra request per connection.
     pub device: Option<DeviceId>,
-    /// The last seq that is already known, per conversation: delivery goes on after it.
+    /// The last known `seq` of each conversation. Delivery resumes after it.
     pub cursors: BTreeMap<ConversationId, u64>,
-    /// What is read.
+    /// Selects the frames to process.
     pub read: Read,
-    /// Unacknowledged messages on the wire per conversation. With 1 the order of sends is the order
-    /// of seqs, whatever fails; with more, a send that had to be tried again may come after later
-    /// ones.
+    /// Maximum number of unacknowledged messages in flight per conversation. With 1, messages get
+    /// their `seq` in send order despite any failure. With more, a retried message may be sequenced
+    /// after later ones.
     pub window: usize,
-    /// Unacknowledged messages in all. When full, `send` waits and `try_queue` refuses.
+    /// Maximum total number of unacknowledged messages. At the limit, `send` waits and `try_queue`
+    /// fails.
     pub outbox_messages: usize,
-    /// Events that wait to be read. When full, messages are left at the edge and asked for again
-    /// when there is room; acknowledgements go on.
+    /// Maximum number of unread message events. At the limit, incoming messages are dropped and
+    /// requested from the edge again once there is room. Acknowledgements are still processed.
     pub event_messages: usize,
-    /// For one attempt: lookup, TCP, TLS, upgrade and `hello` together.
+    /// Timeout of one connection attempt, covering lookup, TCP, TLS, upgrade and `hello`.
     pub dial_timeout: Duration,
-    /// Pause after a round over all edges that failed: up to this, drawn anew each time, and up to
-    /// twice as much after every further round.
+    /// Initial upper bound of the random delay after a round in which every edge failed. The bound
+    /// doubles after each further failed round.
     pub backoff_min: Duration,
-    /// The pause is never longer than this.
+    /// Maximum backoff delay.
     pub backoff_max: Duration,
-    /// An edge that owes an acknowledgement and is silent for so long is left for another.
+    /// The client reconnects if the edge sends nothing for this long while an acknowledgement is
+    /// outstanding.
     pub silence_max: Duration,
-    /// An edge through which nothing is acknowledged for so long although something waits is left
-    /// for another, also when it talks: its region may be cut off with it. Doubled, up to
-    /// eightfold, every time until there is an acknowledgement.
+    /// The client switches edges if messages are pending and none is acknowledged for this long,
+    /// even if the edge is responsive, because its whole region may be partitioned. The timeout
+    /// doubles with each switch, up to eight times this value, until an acknowledgement arrives.
     pub stall_max: Duration,
-    /// How long one HTTP request is tried, over all edges, before it fails.
+    /// Total timeout of one HTTP request, including retries at all edges.
     pub http_timeout: Duration,
-    /// Of jitter and of the message ids that the client draws; from the operating system when
-    /// absent.
+    /// Seed for jitter and generated message ids. If `None`, the operating system provides one.
     pub seed: Option<u64>,
 }
 
 impl Options {
-    /// With the bounds of a person's device.
+    /// Creates options with defaults suited to an end user's device.
     #[must_use]
     pub fn new(
         net: Arc<dyn net::Net>,

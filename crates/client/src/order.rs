@@ -1,47 +1,50 @@
-//! The order of one conversation's messages: duplicates dropped, holes asked for, nothing delivered
-//! past a hole; what a lost region took with it delivered anew. Pure.
+//! Orders one conversation's messages. Drops duplicates, requests missing messages, delivers
+//! nothing past a gap, and redelivers history that was replaced after a region was lost. Performs
+//! no I/O.
 
 use std::collections::BTreeMap;
 
 use wire::Durability;
 
-/// Most messages that are held past a hole. Further ones are dropped: the repair brings them too.
-const HELD_MAX: usize = 1_024;
+/// Maximum number of messages buffered after a gap. Further messages are dropped, since the repair
+/// fetches them again.
+const BUFFERED_MAX: usize = 1_024;
 
-/// Where the delivery of one conversation stands. `M` is a message.
+/// Delivery state of one conversation. `M` is the message type.
 ///
-/// Of class `region` what was delivered may be lost with its region: then other messages get those
-/// numbers, under a higher epoch. They are delivered in its place. While live that shows by itself;
-/// a new session looks whether the last message is still the one it knows, and if not, further
-/// back.
+/// In a single-region conversation, delivered messages can be lost with their region. Their
+/// sequence numbers are then reused under a higher epoch, and the new messages are delivered as
+/// replacements. A live session detects this from the epoch. A new session checks whether the last
+/// delivered message is unchanged, and searches further back if it is not.
 #[derive(Debug)]
 pub(crate) struct MessageOrder<M> {
-    /// Delivered up to here; none until the first message says where live delivery starts.
+    /// The last delivered `seq`. `None` until the first message determines where live delivery
+    /// starts.
     last: Option<u64>,
-    /// Of that message, and of the one before it; none: not known.
+    /// Epoch of the last delivered message, if known. `epoch_before` is that of its predecessor.
     epoch: Option<u64>,
     epoch_before: Option<u64>,
     may_fork: bool,
-    /// Whether the message after this one is still the one that was delivered is asked. Nothing
-    /// else counts before that.
+    /// Set while checking whether the message after this `seq` is still the one that was delivered.
+    /// All other messages are ignored until the check completes.
     checked_after: Option<u64>,
-    /// With their epochs.
+    /// Buffered messages and their epochs, by `seq`.
     held: BTreeMap<u64, (u64, M)>,
     repair: Repair,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Repair {
-    /// No hole is known.
-    Whole,
-    /// The hole is known; nobody was asked yet.
-    Wanted,
-    /// An edge was asked and has not answered.
-    Asked,
+    /// There is no known gap.
+    Complete,
+    /// There is a gap that has not been requested yet.
+    Needed,
+    /// The gap has been requested, and the response is outstanding.
+    Requested,
 }
 
 impl<M> MessageOrder<M> {
-    /// Delivery goes on after `last`; none: with the first message that comes.
+    /// Starts delivery after `last`, or at the first received message if `last` is `None`.
     pub(crate) fn new(class: Durability, last: Option<u64>) -> Self {
         Self {
             last,
@@ -50,16 +53,17 @@ impl<M> MessageOrder<M> {
             may_fork: class == Durability::Region,
             checked_after: None,
             held: BTreeMap::new(),
-            repair: Repair::Whole,
+            repair: Repair::Complete,
         }
     }
 
-    /// The last seq delivered.
+    /// Returns the last delivered `seq`.
     pub(crate) fn last(&self) -> Option<u64> {
         self.last
     }
 
-    /// Takes a message as it came. Afterwards [`MessageOrder::pop`] gives what may be delivered.
+    /// Processes a received message. Call [`MessageOrder::pop`] afterwards to get the deliverable
+    /// messages.
     pub(crate) fn take(&mut self, seq: u64, epoch: u64, message: M) {
         let mut last = *self.last.get_or_insert(seq.saturating_sub(1));
         let is_newer = self.epoch.is_some_and(|known| epoch > known);
@@ -81,20 +85,20 @@ impl<M> MessageOrder<M> {
             self.last = Some(last);
             self.held.clear();
         }
-        if seq > last + 1 && self.repair == Repair::Whole && !self.is_bridged(last, seq) {
-            self.repair = Repair::Wanted;
+        if seq > last + 1 && self.repair == Repair::Complete && !self.is_bridged(last, seq) {
+            self.repair = Repair::Needed;
         }
-        if self.held.len() < HELD_MAX || seq == last + 1 {
+        if self.held.len() < BUFFERED_MAX || seq == last + 1 {
             self.held.entry(seq).or_insert((epoch, message));
         }
     }
 
-    /// Whether everything between is held and only waits to be popped.
+    /// Returns whether all messages between `last` and `seq` are buffered.
     fn is_bridged(&self, last: u64, seq: u64) -> bool {
         self.held.range(last + 1..seq).count() as u64 == seq - last - 1
     }
 
-    /// The next message in order, if it is here. The caller delivers it, or gives it back with
+    /// Returns the next message in order, if it has arrived. The caller must deliver it or call
     /// [`MessageOrder::put_back`].
     pub(crate) fn pop(&mut self) -> Option<(u64, M)> {
         let next = self.last? + 1;
@@ -104,30 +108,30 @@ impl<M> MessageOrder<M> {
         Some((next, message))
     }
 
-    /// There was no room for the message just popped: forget it and what is behind it, and ask
-    /// again later.
+    /// Undoes the last pop because the message could not be queued. Discards that message and all
+    /// later ones, so that they are requested again.
     pub(crate) fn put_back(&mut self, seq: u64) {
         self.last = Some(seq - 1);
         self.epoch = self.epoch_before;
         self.held.clear();
-        self.repair = Repair::Wanted;
+        self.repair = Repair::Needed;
     }
 
-    /// After which seq to ask, if someone should be asked now; it counts as asked.
+    /// If a repair is needed, marks it as requested and returns the `seq` to sync after.
     pub(crate) fn ask(&mut self) -> Option<u64> {
-        (self.repair == Repair::Wanted).then(|| {
-            self.repair = Repair::Asked;
+        (self.repair == Repair::Needed).then(|| {
+            self.repair = Repair::Requested;
             self.checked_after.or(self.last).unwrap_or(0)
         })
     }
 
-    /// Whether [`MessageOrder::ask`] would ask.
+    /// Returns whether [`MessageOrder::ask`] would return a `seq`.
     pub(crate) fn wants(&self) -> bool {
-        self.repair == Repair::Wanted
+        self.repair == Repair::Needed
     }
 
-    /// The answer is complete; the head of the conversation is `head`, if the edge said. A hole
-    /// that is still there is asked for again.
+    /// Handles the end of a sync response. `head` is the conversation's last `seq`, if the edge
+    /// reported it. Any remaining gap is requested again.
     pub(crate) fn answered(&mut self, head: Option<u64>) {
         if let (Some(after), Some(head)) = (self.checked_after, head)
             && head <= after
@@ -139,18 +143,18 @@ impl<M> MessageOrder<M> {
         }
         let short = head.is_some_and(|head| self.last.is_some_and(|last| last < head));
         let open = short || !self.held.is_empty() || self.checked_after.is_some();
-        self.repair = if open { Repair::Wanted } else { Repair::Whole };
+        self.repair = if open { Repair::Needed } else { Repair::Complete };
     }
 
-    /// The edge could not answer: ask (the next one) again.
+    /// Handles a failed sync by marking the repair as needed again.
     pub(crate) fn unanswered(&mut self) {
-        self.repair = Repair::Wanted;
+        self.repair = Repair::Needed;
     }
 
-    /// The edge is gone: the next one is asked for what was missed, and whether what was delivered
-    /// still counts.
+    /// Prepares for a new session, which must request the missed messages and verify that the
+    /// delivered ones are still part of the history.
     pub(crate) fn begin_session(&mut self) {
-        self.repair = Repair::Wanted;
+        self.repair = Repair::Needed;
         if let Some(last) =
             self.last.filter(|last| *last > 0 && self.may_fork && self.epoch.is_some())
         {
@@ -161,7 +165,7 @@ impl<M> MessageOrder<M> {
     fn check_after(&mut self, after: u64) {
         self.checked_after = Some(after);
         self.held.clear();
-        self.repair = Repair::Wanted;
+        self.repair = Repair::Needed;
     }
 }
 
@@ -185,39 +189,39 @@ mod tests {
     }
 
     #[test]
-    fn the_first_live_message_says_where_delivery_starts() {
+    fn delivery_starts_at_the_first_live_message() {
         let mut order = MessageOrder::new(Durability::MultiRegion, None);
         assert_eq!(take(&mut order, &[7, 8, 7, 6, 9]), [7, 8, 9]);
         assert!(!order.wants());
     }
 
     #[test]
-    fn nothing_is_delivered_past_a_hole_until_it_is_repaired() {
+    fn nothing_is_delivered_past_a_gap_until_it_is_repaired() {
         let mut order = MessageOrder::new(Durability::MultiRegion, Some(2));
         assert_eq!(take(&mut order, &[3, 6, 7]), [3]);
-        assert_eq!((order.ask(), order.ask()), (Some(3), None), "asked once");
+        assert_eq!((order.ask(), order.ask()), (Some(3), None), "the gap is requested only once");
         assert_eq!(take(&mut order, &[4, 5, 6]), [4, 5, 6, 7]);
         order.answered(Some(7));
         assert!(!order.wants());
     }
 
     #[test]
-    fn a_short_answer_is_asked_for_again() {
+    fn an_incomplete_response_triggers_another_request() {
         let mut order = MessageOrder::new(Durability::MultiRegion, Some(0));
         take(&mut order, &[3]);
         assert_eq!(order.ask(), Some(0));
         take(&mut order, &[1]);
         order.answered(None);
-        assert_eq!(order.ask(), Some(1), "3 is still held");
+        assert_eq!(order.ask(), Some(1), "3 is still buffered");
         take(&mut order, &[2]);
         order.answered(Some(4));
-        assert_eq!(order.ask(), Some(3), "the edge knows of 4");
+        assert_eq!(order.ask(), Some(3), "the edge reported 4 as the head");
         order.unanswered();
         assert!(order.wants());
     }
 
     #[test]
-    fn what_found_no_room_is_asked_for_again() {
+    fn a_message_that_could_not_be_queued_is_requested_again() {
         let mut order = MessageOrder::new(Durability::MultiRegion, Some(0));
         order.take(1, 1, 1);
         order.take(2, 1, 2);
@@ -228,7 +232,8 @@ mod tests {
         assert_eq!(take(&mut order, &[2, 3]), [2, 3]);
     }
 
-    /// Of class `region`, with this history, an epoch for each message, delivered live.
+    /// Returns a single-region order that has delivered one live message for each of the given
+    /// epochs.
     fn delivered(epochs: &[u64]) -> MessageOrder<u64> {
         let mut order = MessageOrder::new(Durability::Region, Some(0));
         for (seq, epoch) in (1..).zip(epochs) {
@@ -238,7 +243,7 @@ mod tests {
         order
     }
 
-    /// What a new session delivers of the conversation as it is now.
+    /// Returns the messages that a new session delivers if the history now has the given epochs.
     fn caught_up(order: &mut MessageOrder<u64>, epochs: &[u64]) -> Vec<u64> {
         let head = epochs.len() as u64;
         let mut delivered = Vec::new();
@@ -254,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_history_is_delivered_in_place_of_the_one_that_was_lost() {
+    fn a_newer_history_replaces_the_lost_one() {
         let mut order = delivered(&[1, 1, 1, 1]);
         order.take(3, 1, 3);
         assert_eq!(drain(&mut order), [] as [u64; 0]);
@@ -265,57 +270,61 @@ mod tests {
     }
 
     #[test]
-    fn a_new_session_finds_out_what_was_lost() {
+    fn a_new_session_detects_lost_messages() {
         assert_eq!(caught_up(&mut delivered(&[1, 1, 2]), &[1, 1, 2, 2, 3]), [4, 5], "nothing");
         assert_eq!(
             caught_up(&mut delivered(&[1; 40]), &[1; 40]),
             [] as [u64; 0],
-            "nothing, and nothing new"
+            "nothing was lost and nothing is new"
         );
         let now = [vec![1; 9], vec![2; 41]].concat();
         assert_eq!(caught_up(&mut delivered(&[1; 40]), &now), (10..=50).collect::<Vec<_>>());
         assert_eq!(
             caught_up(&mut delivered(&[1; 40]), &now[..12]),
             [10, 11, 12],
-            "though it is shorter now"
+            "the new history is shorter"
         );
         assert_eq!(
             caught_up(&mut delivered(&[1; 40]), &now[..9]),
             [] as [u64; 0],
-            "or ends where they part"
+            "the new history ends at the fork"
         );
-        assert_eq!(caught_up(&mut delivered(&[1; 3]), &[2, 2, 2, 2]), [1, 2, 3, 4], "all of it");
+        assert_eq!(
+            caught_up(&mut delivered(&[1; 3]), &[2, 2, 2, 2]),
+            [1, 2, 3, 4],
+            "the whole history was replaced"
+        );
         assert_eq!(
             caught_up(&mut delivered(&[1; 3]), &[]),
             [] as [u64; 0],
-            "and nothing is there instead"
+            "the whole history was lost and not replaced"
         );
     }
 
     #[test]
-    fn what_is_held_is_bounded() {
+    fn the_message_buffer_is_bounded() {
         let mut order = MessageOrder::new(Durability::MultiRegion, Some(0));
         for seq in 2..10_000 {
             order.take(seq, 1, seq);
         }
-        assert_eq!(order.held.len(), HELD_MAX);
-        assert_eq!(take(&mut order, &[1]).len(), HELD_MAX + 1);
+        assert_eq!(order.held.len(), BUFFERED_MAX);
+        assert_eq!(take(&mut order, &[1]).len(), BUFFERED_MAX + 1);
         order.answered(Some(9_999));
-        assert!(order.wants(), "the rest is asked for");
+        assert!(order.wants(), "the remaining messages are requested");
     }
 
     proptest! {
-        /// Live messages may be lost, doubled and disordered; whoever is asked answers from the
-        /// history, or not at all.
+        /// Live messages may be lost, duplicated and reordered. A sync is either served from the
+        /// history or fails.
         #[test]
-        fn whatever_the_edge_does_everything_is_delivered_once_in_order(
+        fn every_message_is_delivered_once_in_order_despite_edge_faults(
             head in 1..60u64,
             live in proptest::collection::vec(1..60u64, 0..120),
             fails in proptest::collection::vec(any::<bool>(), 8),
         ) {
             let mut order = MessageOrder::new(Durability::MultiRegion, Some(0));
             let mut delivered = take(&mut order, &live.into_iter().map(|seq| seq.min(head)).collect::<Vec<_>>());
-            // A new session asks for everything; every answer may fail a few times.
+            // A new session requests everything, and the request may fail a few times.
             order.unanswered();
             for fails in fails.into_iter().chain([false; 2]) {
                 let Some(after) = order.ask() else { break };

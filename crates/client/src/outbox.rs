@@ -1,7 +1,7 @@
-//! What is not yet acknowledged, in order, per conversation. Pure: `now` is passed in.
+//! Unacknowledged messages, in order per conversation. Performs no I/O; the caller passes in `now`.
 //!
-//! An entry stays until it is acknowledged or refused for good. Its frame is made once and sent
-//! again unchanged, so the home recognises it and gives it its old `seq`.
+//! An entry stays until it is acknowledged or permanently rejected. Its frame is encoded once and
+//! resent unchanged, so the shard owner can deduplicate it and return its original `seq`.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
@@ -9,21 +9,23 @@ use std::time::Duration;
 use tokio::time::Instant;
 use wire::ConversationId;
 
-/// How often a refusal that should not be final is tried again: `internal` hides an unknown
-/// outcome, and after `token_expired` comes a session with a fresh token.
-const DOUBTS_MAX: u32 = 8;
-/// Pause before a refused send is tried again, when the edge names none; doubled each time.
+/// Maximum retries after errors that are not retryable by code but may still be transient:
+/// `internal` means that the outcome is unknown, and `token_expired` is followed by a session with
+/// a fresh token.
+const AMBIGUOUS_RETRIES_MAX: u32 = 8;
+/// Initial delay before retrying a rejected send if the edge specifies none. Doubles with each
+/// retry.
 const RETRY_MIN: Duration = Duration::from_millis(50);
-/// The pause is never longer.
+/// Maximum backoff delay.
 const RETRY_MAX: Duration = Duration::from_secs(2);
 
-/// One message on its way.
+/// An unacknowledged message.
 pub(crate) struct Entry<F, T> {
     /// The `id` of its frame.
     pub(crate) id: u64,
-    /// Ready for the wire.
+    /// The encoded frame.
     pub(crate) frame: F,
-    /// Who waits for it.
+    /// The handle through which the outcome is reported.
     pub(crate) ticket: T,
     sent: bool,
 }
@@ -34,31 +36,32 @@ struct Queue<F, T> {
     refusals: u32,
 }
 
-/// All that is on its way. `F` is a frame, `T` whatever waits for its outcome.
+/// All unacknowledged messages. `F` is the frame type, and `T` is the handle through which a
+/// message's outcome is reported.
 pub(crate) struct Outbox<F, T> {
     window: usize,
     queues: BTreeMap<ConversationId, Queue<F, T>>,
     conversations: HashMap<u64, ConversationId>,
 }
 
-/// What to do about a refusal.
+/// The outbox's reaction to a rejected message.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Refused<T> {
-    /// It will be sent again.
+    /// The message will be resent.
     Retrying,
-    /// It is out of the outbox.
+    /// The message failed permanently and was removed.
     Failed(T),
-    /// It is no longer there.
+    /// The message is no longer in the outbox.
     Unknown,
 }
 
 impl<F: Clone, T> Outbox<F, T> {
-    /// With at most `window` sent and unacknowledged per conversation.
+    /// Creates an outbox that allows at most `window` messages in flight per conversation.
     pub(crate) fn new(window: usize) -> Self {
         Self { window: window.max(1), queues: BTreeMap::new(), conversations: HashMap::new() }
     }
 
-    /// Puts a message at the end of its conversation's queue.
+    /// Appends a message to its conversation's queue.
     pub(crate) fn push(&mut self, conversation: ConversationId, id: u64, frame: F, ticket: T) {
         let queue = self.queues.entry(conversation).or_insert_with(|| Queue {
             entries: VecDeque::new(),
@@ -69,7 +72,7 @@ impl<F: Clone, T> Outbox<F, T> {
         self.conversations.insert(id, conversation);
     }
 
-    /// The next frame that may be sent now; it counts as sent.
+    /// Returns the next frame that may be sent now, and marks it as sent.
     pub(crate) fn next(&mut self, now: Instant) -> Option<F> {
         let window = self.window;
         for queue in self.queues.values_mut() {
@@ -84,24 +87,23 @@ impl<F: Clone, T> Outbox<F, T> {
         None
     }
 
-    /// When [`Outbox::next`] has something again without anything else happening.
+    /// Returns when a retry delay next expires, so that [`Outbox::next`] can return another frame.
     pub(crate) fn wakes_at(&self) -> Option<Instant> {
         let waiting =
             |queue: &&Queue<F, T>| queue.entries.iter().take(self.window).any(|entry| !entry.sent);
         self.queues.values().filter(waiting).filter_map(|queue| queue.not_before).min()
     }
 
-    /// Whether nothing is on its way.
     pub(crate) fn is_empty(&self) -> bool {
         self.queues.is_empty()
     }
 
-    /// Whether anything is sent and unacknowledged.
-    pub(crate) fn is_owed(&self) -> bool {
+    /// Returns whether any message has been sent but not acknowledged.
+    pub(crate) fn has_in_flight(&self) -> bool {
         self.queues.values().any(|queue| queue.entries.front().is_some_and(|entry| entry.sent))
     }
 
-    /// Acknowledged: out.
+    /// Removes an acknowledged message and returns its handle.
     pub(crate) fn acked(&mut self, id: u64) -> Option<T> {
         let (conversation, mut queue) = self.take_queue(id)?;
         let at = queue.entries.iter().position(|entry| entry.id == id)?;
@@ -111,8 +113,8 @@ impl<F: Clone, T> Outbox<F, T> {
         entry.map(|entry| entry.ticket)
     }
 
-    /// Refused. A retryable code means that nothing is known; it and all after it are sent again,
-    /// in order.
+    /// Handles a rejection. A retryable code leaves the outcome unknown, so the message and all
+    /// later ones in its conversation are resent in order.
     pub(crate) fn refused(
         &mut self,
         id: u64,
@@ -124,8 +126,8 @@ impl<F: Clone, T> Outbox<F, T> {
         let Some(at) = queue.entries.iter().position(|entry| entry.id == id) else {
             return Refused::Unknown;
         };
-        let doubtful = matches!(code, wire::ErrorCode::Internal | wire::ErrorCode::TokenExpired);
-        if code.is_retryable() || (doubtful && queue.refusals < DOUBTS_MAX) {
+        let ambiguous = matches!(code, wire::ErrorCode::Internal | wire::ErrorCode::TokenExpired);
+        if code.is_retryable() || (ambiguous && queue.refusals < AMBIGUOUS_RETRIES_MAX) {
             let backoff = RETRY_MIN.saturating_mul(1 << queue.refusals.min(8)).min(RETRY_MAX);
             queue.refusals += 1;
             queue.not_before = Some(now + retry_after.unwrap_or(backoff));
@@ -139,7 +141,7 @@ impl<F: Clone, T> Outbox<F, T> {
         entry.map_or(Refused::Unknown, |entry| Refused::Failed(entry.ticket))
     }
 
-    /// The connection is gone: all is to be sent again, at once.
+    /// Marks all messages for immediate resending after a disconnect.
     pub(crate) fn disconnected(&mut self) {
         for queue in self.queues.values_mut() {
             queue.not_before = None;
@@ -148,7 +150,7 @@ impl<F: Clone, T> Outbox<F, T> {
         }
     }
 
-    /// Gives up everything.
+    /// Removes all messages and returns their handles.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = T> + use<F, T> {
         self.conversations.clear();
         std::mem::take(&mut self.queues)
@@ -194,18 +196,18 @@ mod tests {
     async fn a_window_of_one_waits_for_the_ack() {
         let now = Instant::now();
         let mut outbox = outbox(1);
-        assert!(!outbox.is_owed());
+        assert!(!outbox.has_in_flight());
         assert_eq!((outbox.next(now), outbox.next(now)), (Some("one"), None));
-        assert!(outbox.is_owed());
+        assert!(outbox.has_in_flight());
         assert_eq!(outbox.acked(1), Some('a'));
-        assert_eq!(outbox.acked(1), None, "a second ack of the same");
+        assert_eq!(outbox.acked(1), None, "a duplicate ack");
         assert_eq!((outbox.next(now), outbox.next(now)), (Some("two"), None));
         outbox.push(conversation(2), 4, "elsewhere", 'd');
         assert_eq!(outbox.next(now), Some("elsewhere"), "conversations do not wait for each other");
     }
 
     #[tokio::test]
-    async fn after_a_break_everything_is_sent_again_in_order() {
+    async fn all_messages_are_resent_in_order_after_a_disconnect() {
         let now = Instant::now();
         let mut outbox = outbox(2);
         assert_eq!(
@@ -220,7 +222,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_retryable_refusal_waits_and_a_final_one_ends_it() {
+    async fn a_retryable_rejection_is_retried_after_a_delay_and_a_permanent_one_fails() {
         let now = Instant::now();
         let mut outbox = outbox(1);
         outbox.next(now);
@@ -237,10 +239,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_internal_error_is_tried_again_a_few_times() {
+    async fn an_internal_error_is_retried_a_limited_number_of_times() {
         let mut now = Instant::now();
         let mut outbox = outbox(1);
-        for _ in 0..DOUBTS_MAX {
+        for _ in 0..AMBIGUOUS_RETRIES_MAX {
             assert_eq!(outbox.next(now), Some("one"));
             assert_eq!(outbox.refused(1, ErrorCode::Internal, None, now), Refused::Retrying);
             now += RETRY_MAX;

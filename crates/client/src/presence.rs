@@ -1,79 +1,82 @@
-//! How the user wants to be seen, and whom they watch. The program says it once, the client on
-//! every session.
+//! The user's chosen presence and the set of watched users. The application sets them once, and the
+//! client resends them on every session.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use wire::UserId;
 use wire::client::request::{PresenceChoice, Request, RequestBody};
 
-/// Users named in one frame, so that it keeps its size whatever their ids.
+/// Maximum number of users per frame, so that a frame stays within the size limit even with the
+/// longest ids.
 const USERS_PER_FRAME: usize = 200;
 
-/// See the module.
+/// Presence state shared between the client handle and the connection task.
 #[derive(Debug, Default)]
 pub(crate) struct Presences {
-    wishes: Mutex<Wishes>,
+    desired: Mutex<DesiredPresence>,
     pub(crate) changed: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Wishes {
+struct DesiredPresence {
     choice: Option<PresenceChoice>,
     watched: BTreeSet<UserId>,
-    /// What the edge does not know yet.
-    unsaid_choice: bool,
-    unsaid: BTreeSet<UserId>,
+    /// Whether the choice has yet to be sent to the edge. `unsent` tracks the same for watched
+    /// users.
+    unsent_choice: bool,
+    unsent: BTreeSet<UserId>,
 }
 
 impl Presences {
     pub(crate) fn set(&self, choice: PresenceChoice) {
-        let mut wishes = self.lock();
-        (wishes.choice, wishes.unsaid_choice) = (Some(choice), true);
+        let mut desired = self.lock();
+        (desired.choice, desired.unsent_choice) = (Some(choice), true);
         self.changed.notify_one();
     }
 
     pub(crate) fn watch(&self, users: impl IntoIterator<Item = UserId>) {
-        let mut wishes = self.lock();
+        let mut desired = self.lock();
         for user in users {
-            wishes.watched.insert(user.clone());
-            wishes.unsaid.insert(user);
+            desired.watched.insert(user.clone());
+            desired.unsent.insert(user);
         }
         self.changed.notify_one();
     }
 
     pub(crate) fn unwatch(&self, users: impl IntoIterator<Item = UserId>) {
-        let mut wishes = self.lock();
+        let mut desired = self.lock();
         for user in users {
-            if wishes.watched.remove(&user) {
-                wishes.unsaid.insert(user);
+            if desired.watched.remove(&user) {
+                desired.unsent.insert(user);
             }
         }
         self.changed.notify_one();
     }
 
-    /// The edge of a new session knows nothing, or what a resumed session was told.
+    /// Marks everything as unsent. A new session's edge has either no state or only that of the
+    /// resumed session.
     pub(crate) fn begin_session(&self) {
-        let mut wishes = self.lock();
-        wishes.unsaid_choice = wishes.choice.is_some();
-        let Wishes { watched, unsaid, .. } = &mut *wishes;
-        unsaid.extend(watched.iter().cloned());
+        let mut desired = self.lock();
+        desired.unsent_choice = desired.choice.is_some();
+        let DesiredPresence { watched, unsent, .. } = &mut *desired;
+        unsent.extend(watched.iter().cloned());
     }
 
-    /// The next frame for the edge.
+    /// Returns the next frame to send to the edge, if any.
     pub(crate) fn take(&self) -> Option<Request> {
-        let mut wishes = self.lock();
-        if let Some(choice) = wishes.choice
-            && std::mem::take(&mut wishes.unsaid_choice)
+        let mut desired = self.lock();
+        if let Some(choice) = desired.choice
+            && std::mem::take(&mut desired.unsent_choice)
         {
             return Some(Request { id: None, body: RequestBody::SetPresence(choice) });
         }
-        let Wishes { watched, unsaid, .. } = &mut *wishes;
-        let watches = watched.contains(unsaid.first()?);
-        let alike = unsaid.iter().filter(|user| watched.contains(*user) == watches);
+        let DesiredPresence { watched, unsent, .. } = &mut *desired;
+        let watches = watched.contains(unsent.first()?);
+        let alike = unsent.iter().filter(|user| watched.contains(*user) == watches);
         let users: Vec<UserId> = alike.take(USERS_PER_FRAME).cloned().collect();
-        unsaid.retain(|user| !users.contains(user));
+        unsent.retain(|user| !users.contains(user));
         let body = if watches {
             RequestBody::WatchPresence(users)
         } else {
@@ -82,8 +85,8 @@ impl Presences {
         Some(Request { id: None, body })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Wishes> {
-        self.wishes.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, DesiredPresence> {
+        self.desired.lock()
     }
 }
 
@@ -92,23 +95,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_session_is_told_the_last_wishes() {
+    fn the_latest_presence_state_is_sent_on_every_session() {
         let user = |name: &str| UserId::new(name).unwrap();
-        let wishes = Presences::default();
-        let said = || std::iter::from_fn(|| wishes.take()).map(|request| request.body).collect();
-        wishes.set(PresenceChoice::Away);
-        wishes.watch([user("ann"), user("bob")]);
-        wishes.unwatch([user("ann")]);
-        wishes.begin_session();
+        let desired = Presences::default();
+        let drain_requests =
+            || std::iter::from_fn(|| desired.take()).map(|request| request.body).collect();
+        desired.set(PresenceChoice::Away);
+        desired.watch([user("ann"), user("bob")]);
+        desired.unwatch([user("ann")]);
+        desired.begin_session();
         let all = vec![
             RequestBody::SetPresence(PresenceChoice::Away),
             RequestBody::UnwatchPresence(vec![user("ann")]),
             RequestBody::WatchPresence(vec![user("bob")]),
         ];
-        let first: Vec<RequestBody> = said();
+        let first: Vec<RequestBody> = drain_requests();
         assert_eq!(first, all);
-        wishes.unwatch([user("bob"), user("eve")]);
-        let then: Vec<RequestBody> = said();
+        desired.unwatch([user("bob"), user("eve")]);
+        let then: Vec<RequestBody> = drain_requests();
         assert_eq!(then, [RequestBody::UnwatchPresence(vec![user("bob")])]);
     }
 }

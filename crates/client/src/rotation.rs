@@ -1,12 +1,12 @@
-//! Which edge is next, and when. Pure: time and randomness are passed in.
+//! Edge selection and reconnect backoff. Performs no I/O; the caller passes in time and randomness.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::endpoint::authority;
 
-/// The order in which edges are tried: those that others suggested, then the program's own, then
-/// those just left.
+/// The order in which edges are tried: first those suggested by other edges, then the configured
+/// ones, and last those that the client just left.
 #[derive(Debug)]
 pub(crate) struct Rotation {
     backoff_min: Duration,
@@ -14,16 +14,18 @@ pub(crate) struct Rotation {
     round: VecDeque<String>,
     suggested: VecDeque<String>,
     avoided: Vec<String>,
-    /// Suggestions followed in this round. Two edges that refuse may suggest each other.
+    /// Number of suggestions followed in this round. Bounded because two rejecting edges may
+    /// suggest each other.
     followed: usize,
     failed_rounds: u32,
 }
 
-/// Most suggestions that are kept.
+/// Maximum number of suggestions kept.
 const SUGGESTED_MAX: usize = 8;
 
-/// An edge with TLS may name only edges with TLS: the token would travel in the clear.
-pub(crate) fn may_name(edge: &str, other: &str) -> bool {
+/// Returns whether `edge` may redirect the client to `other`. A TLS edge may only redirect to TLS
+/// edges, since the token would otherwise be sent in cleartext.
+pub(crate) fn may_redirect(edge: &str, other: &str) -> bool {
     let has_tls = |url| authority(url).is_ok_and(|it| it.tls);
     !has_tls(edge) || has_tls(other)
 }
@@ -41,24 +43,25 @@ impl Rotation {
         }
     }
 
-    /// An edge named others to go to: they come before all else, and it comes last.
+    /// Records the alternatives suggested by edge `by`. They are tried first, and `by` is tried
+    /// last.
     pub(crate) fn suggest(&mut self, by: &str, alternatives: &[String]) {
         self.avoid(by);
-        for url in alternatives.iter().filter(|url| may_name(by, url)).take(SUGGESTED_MAX) {
+        for url in alternatives.iter().filter(|url| may_redirect(by, url)).take(SUGGESTED_MAX) {
             if url != by && !self.suggested.contains(url) && self.suggested.len() < SUGGESTED_MAX {
                 self.suggested.push_back(url.clone());
             }
         }
     }
 
-    /// This edge comes last in the next round.
+    /// Moves an edge to the end of the next round.
     pub(crate) fn avoid(&mut self, edge: &str) {
         if !self.avoided.iter().any(|avoided| avoided == edge) {
             self.avoided.push(edge.to_owned());
         }
     }
 
-    /// Starts a round over the program's edges.
+    /// Starts a round over the configured edges.
     pub(crate) fn begin(&mut self, edges: Vec<String>) {
         self.followed = 0;
         let avoided = std::mem::take(&mut self.avoided);
@@ -67,7 +70,7 @@ impl Rotation {
         self.round = first.into_iter().chain(last).collect();
     }
 
-    /// The edge to try now; none when the round is over.
+    /// Returns the next edge to try, or `None` at the end of the round.
     pub(crate) fn next(&mut self) -> Option<String> {
         if self.followed < SUGGESTED_MAX
             && let Some(url) = self.suggested.pop_front()
@@ -79,8 +82,8 @@ impl Rotation {
         self.round.pop_front()
     }
 
-    /// The round is over and nobody let us in. How long to wait before the next: full jitter, so
-    /// that thousands who lost the same edge spread. `random` is in 0..1.
+    /// Records a failed round and returns the delay before the next. Uses full jitter to spread out
+    /// the thousands of clients that may have lost the same edge. `random` is in `0..1`.
     pub(crate) fn failed(&mut self, random: f64) -> Duration {
         let most =
             self.backoff_min.saturating_mul(1 << self.failed_rounds.min(16)).min(self.backoff_max);
@@ -88,7 +91,7 @@ impl Rotation {
         most.mul_f64(random.clamp(0.0, 1.0))
     }
 
-    /// A session lived long enough to believe in it.
+    /// Resets the backoff after a session has lasted long enough to count as stable.
     pub(crate) fn settled(&mut self) {
         self.failed_rounds = 0;
     }
@@ -111,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn suggestions_come_first_and_the_edge_that_sends_us_away_last() {
+    fn suggested_edges_come_first_and_the_redirecting_edge_last() {
         let mut rotation = rotation();
         rotation.begin(edges());
         assert_eq!(round(&mut rotation), "abc");
@@ -123,21 +126,21 @@ mod tests {
     }
 
     #[test]
-    fn the_pause_doubles_up_to_its_limit_and_starts_again_after_a_session() {
+    fn the_backoff_doubles_up_to_its_limit_and_resets_after_a_session() {
         let mut rotation = rotation();
         let pauses: Vec<_> = (0..8).map(|_| rotation.failed(1.0).as_millis()).collect();
         assert_eq!(pauses, [100, 200, 400, 800, 1_600, 3_000, 3_000, 3_000]);
         assert_eq!(
             rotation.failed(0.5).as_millis(),
             1_500,
-            "anywhere below, so that not all come at once"
+            "jitter spreads clients over the whole interval"
         );
         rotation.settled();
         assert_eq!(rotation.failed(1.0).as_millis(), 100);
     }
 
     #[test]
-    fn a_round_ends_although_edges_keep_suggesting_each_other() {
+    fn a_round_ends_even_if_edges_keep_suggesting_each_other() {
         let mut rotation = rotation();
         rotation.begin(edges());
         let refuse = |_| rotation.next().map(|edge| rotation.suggest(&edge, &edges()));
@@ -145,14 +148,14 @@ mod tests {
     }
 
     #[test]
-    fn an_edge_with_tls_sends_nobody_to_one_without() {
+    fn a_tls_edge_cannot_redirect_to_a_plaintext_edge() {
         let mut rotation = rotation();
         rotation.suggest("https://a", &["http://b".into(), "https://c".into()]);
         assert_eq!(round(&mut rotation), "https://c");
     }
 
     #[test]
-    fn a_flood_of_suggestions_is_cut() {
+    fn the_number_of_suggestions_is_bounded() {
         let mut rotation = rotation();
         let many: Vec<_> = (0..100).map(|n| n.to_string()).collect();
         rotation.suggest("a", &many);

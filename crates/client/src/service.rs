@@ -1,12 +1,14 @@
-//! The task that owns the connection: finds an edge, serves the session, finds the next.
+//! The task that owns the connection. It connects to an edge, runs the session, and reconnects when
+//! the session ends.
 
 mod receipts;
 mod session;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use rand::Rng as _;
 use rand::rngs::SmallRng;
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot, watch};
@@ -20,49 +22,49 @@ use wire::{ConversationId, ErrorCode};
 use crate::changes::ChangeOrder;
 use crate::dial::{DialError, Session, dial};
 use crate::events::{Event, Queue};
-use crate::http::{Http, is_elsewhere};
+use crate::http::{Http, is_worth_retrying};
 use crate::order::MessageOrder;
 use crate::outbox::Outbox;
 use crate::presence::Presences;
 use crate::rotation::Rotation;
 use crate::{Ack, Options, SendError};
 pub(crate) use receipts::Receipts;
-use session::End;
+use session::SessionEnd;
 
-/// So many refusals for good, one after the other, end the client: one may be a mistake of an edge
-/// that is starting.
+/// Number of consecutive permanent rejections that stop the client. A single one may be a spurious
+/// error from an edge that is still starting.
 const REFUSALS_MAX: u32 = 3;
-/// A session that lived so long was a real one.
+/// Minimum duration of a session that counts as stable and resets the backoff.
 const SETTLED_MIN: Duration = Duration::from_secs(1);
-/// No client waits longer because an edge tells it to.
-const SLOT_MAX: Duration = Duration::from_secs(60);
+/// Upper bound on the retry delay that an edge can request.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
-/// How the connection is.
+/// The state of a client's connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum State {
-    /// Looking for an edge.
+    /// The client is connecting to an edge.
     Connecting,
-    /// There is a session.
+    /// A session is established.
     Connected {
         /// The name of the edge's region.
         region: String,
         /// The URL of the edge.
         edge: String,
     },
-    /// No edge let us in; trying again soon.
+    /// The client is disconnected and waiting to retry.
     Waiting {
-        /// What the last attempt came to.
+        /// The reason the last attempt or session failed.
         why: String,
     },
-    /// For good.
+    /// The client has stopped permanently.
     Closed {
-        /// For people.
+        /// Human-readable reason.
         why: String,
     },
 }
 
-/// What the handle asks of the service.
+/// The inputs from the client handle to the connection task.
 pub(crate) struct Inputs {
     pub(crate) drafts: mpsc::Receiver<Draft>,
     pub(crate) follows: Arc<Follows>,
@@ -80,7 +82,8 @@ pub(crate) struct Draft {
     pub(crate) reply: Reply,
 }
 
-/// Conversations to follow: bounded by how many the program knows.
+/// Pending requests to follow conversations. Bounded by the number of conversations that the
+/// application knows.
 #[derive(Debug, Default)]
 pub(crate) struct Follows {
     wanted: Mutex<BTreeMap<ConversationId, u64>>,
@@ -98,11 +101,12 @@ impl Follows {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ConversationId, u64>> {
-        self.wanted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.wanted.lock()
     }
 }
 
-/// Where the user writes, as the program said last. Told when there is a session, or never.
+/// The application's latest typing state. It is sent once there is a session, unless it is
+/// overwritten first.
 #[derive(Debug, Default)]
 pub(crate) struct Typing {
     latest: Mutex<Option<(ConversationId, bool)>>,
@@ -121,26 +125,26 @@ impl Typing {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<(ConversationId, bool)>> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+        self.latest.lock()
     }
 }
 
 type Reply = oneshot::Sender<Result<Ack, SendError>>;
 
-/// Who waits for a message's outcome, and its room in the outbox.
-pub(crate) struct Ticket {
+/// The reply channel for a message's outcome, together with its outbox permit.
+pub(crate) struct Waiter {
     reply: Reply,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Ticket {
+impl Waiter {
     fn answer(self, answer: Result<Ack, SendError>) {
-        // Whoever asked may have stopped waiting.
+        // The caller may have stopped waiting.
         let _ = self.reply.send(answer);
     }
 }
 
-/// Owns everything that outlives a session.
+/// The connection task. Owns all state that outlives a session.
 pub(crate) struct Service {
     options: Options,
     http: Http,
@@ -150,21 +154,22 @@ pub(crate) struct Service {
     rng: SmallRng,
     rotation: Rotation,
     refusals: u32,
-    /// Edges that were left, one after the other, because nothing was acknowledged through them.
+    /// Number of consecutive edges abandoned because no message was acknowledged through them.
     stalls: u32,
     next_id: u64,
-    outbox: Outbox<Utf8Bytes, Ticket>,
+    outbox: Outbox<Utf8Bytes, Waiter>,
     orders: BTreeMap<ConversationId, MessageOrder<Box<MessagePayload>>>,
-    /// Conversations with a hole that nobody was asked for yet.
+    /// Conversations with a gap that has not been requested yet.
     pending_syncs: BTreeSet<ConversationId>,
-    /// The program does not keep up: nothing is asked for until it has made room.
+    /// Set while the event queue is full. No syncs are sent until the application has made room.
     starved: bool,
-    /// Of each conversation, the last `ver` by which the user joined or left.
+    /// For each conversation, the `ver` of the user's last join or leave.
     memberships: HashMap<ConversationId, u64>,
     changes: HashMap<ConversationId, ChangeOrder<Event>>,
-    /// Conversations whose changes after this `ver` were missed, and nobody was asked for them yet.
+    /// Conversations with missed changes that have not been requested yet, and the `ver` to request
+    /// after.
     pending_changes: BTreeMap<ConversationId, u64>,
-    /// By which the next session takes the place of the last one.
+    /// The ticket with which the next session resumes the previous one.
     ticket: Option<String>,
 }
 
@@ -204,7 +209,7 @@ impl Service {
         }
     }
 
-    /// Runs until it is cancelled or refused for good.
+    /// Runs until the client is closed or permanently rejected.
     pub(crate) async fn run(mut self) {
         let cancel = self.inputs.cancel.clone();
         let why = loop {
@@ -223,35 +228,35 @@ impl Service {
         self.finish(&why);
     }
 
-    /// Serves one session to its end. An error is for good.
+    /// Runs one session until it ends. An error stops the client.
     async fn live(&mut self, session: Session) -> Result<(), String> {
         let (url, began) = (session.url.clone(), Instant::now());
         self.refusals = 0;
         let region = session.hello.region.clone();
-        tracing::debug!(edge = %url, %region, "session begins");
+        tracing::debug!(edge = %url, %region, "session started");
         self.state.send_replace(State::Connected { region, edge: url.clone() });
         self.emit(Event::Connected(Box::new(session.hello.clone())));
         let end = Box::pin(self.serve(session)).await;
         self.outbox.disconnected();
-        self.want_everything();
+        self.resync_all();
         let settled = began.elapsed() >= SETTLED_MIN;
         if settled {
             self.rotation.settled();
         }
         let (why, not_before) = match end {
-            End::Closed => return Err("closed by the program".into()),
-            End::Final(why) => return Err(why),
-            End::Lost(why) if settled => (why, Instant::now() + self.jitter()),
-            // An edge that lets us in and drops us at once is an attempt that failed.
-            End::Lost(why) => {
+            SessionEnd::Closed => return Err("closed by the program".into()),
+            SessionEnd::Final(why) => return Err(why),
+            SessionEnd::Lost(why) if settled => (why, Instant::now() + self.jitter()),
+            // A session that is dropped right after it starts counts as a failed attempt.
+            SessionEnd::Lost(why) => {
                 self.rotation.avoid(&url);
                 (why, Instant::now() + self.rotation.failed(self.rng.random()))
             }
-            End::Stalled(why) => {
+            SessionEnd::Stalled(why) => {
                 self.rotation.avoid(&url);
                 (why, Instant::now() + self.jitter())
             }
-            End::Sent { why, alternatives, not_before } => {
+            SessionEnd::Redirected { why, alternatives, not_before } => {
                 self.rotation.suggest(&url, &alternatives);
                 (why, not_before)
             }
@@ -266,7 +271,7 @@ impl Service {
         }
     }
 
-    /// Tries edges, round after round, until one lets us in. An error is for good.
+    /// Tries the edges in rounds until one accepts the connection. An error stops the client.
     async fn find_edge(&mut self) -> Result<Session, String> {
         loop {
             let edges = self.options.endpoints.edges().await;
@@ -278,7 +283,7 @@ impl Service {
                     Ok(Ok(session)) => return Ok(session),
                     Ok(Err(error)) => {
                         why = format!("{url}: {error}");
-                        pause = pause.max(self.weigh(&url, &error)?);
+                        pause = pause.max(self.handle_dial_error(&url, &error)?);
                     }
                     Err(_) => {
                         why = format!(
@@ -289,37 +294,37 @@ impl Service {
                 }
                 tracing::debug!(edge = %url, why, "attempt failed");
             }
-            // An edge that many come to at once gives each a slot.
-            let pause = self.rotation.failed(self.rng.random()).max(pause.min(SLOT_MAX));
+            // An edge under a connection surge assigns each client its own retry delay.
+            let pause = self.rotation.failed(self.rng.random()).max(pause.min(RETRY_AFTER_MAX));
             self.state.send_replace(State::Waiting { why });
             sleep(pause).await;
             self.state.send_replace(State::Connecting);
         }
     }
 
-    /// What an edge's refusal means: how long it wants to be left alone; an error when it is for
-    /// good.
-    fn weigh(&mut self, url: &str, error: &DialError) -> Result<Duration, String> {
+    /// Handles a failed attempt. Returns the retry delay that the edge requested, or an error if
+    /// the client should stop.
+    fn handle_dial_error(&mut self, url: &str, error: &DialError) -> Result<Duration, String> {
         let DialError::Refused { code, alternatives, retry_after, .. } = error else {
             return Ok(Duration::ZERO);
         };
         self.rotation.suggest(url, alternatives);
-        if !is_elsewhere(*code, alternatives) || *code == ErrorCode::WrongZone {
+        if !is_worth_retrying(*code, alternatives) || *code == ErrorCode::WrongZone {
             self.refusals += 1;
             if self.refusals >= REFUSALS_MAX {
-                return Err(format!("refused by {url}: {error}"));
+                return Err(format!("rejected by {url}: {error}"));
             }
         }
         Ok(retry_after.unwrap_or_default())
     }
 
-    /// Spreads the clients of an edge that died.
+    /// Returns a random delay that spreads out the reconnects of a failed edge's clients.
     fn jitter(&mut self) -> Duration {
         self.options.backoff_min.mul_f64(self.rng.random())
     }
 
-    /// A new session: all that may have been missed is asked for.
-    fn want_everything(&mut self) {
+    /// Schedules syncs for everything that may have been missed between sessions.
+    fn resync_all(&mut self) {
         self.pending_changes.clear();
         for (conversation, changes) in &mut self.changes {
             let after = changes.begin_session();
@@ -333,10 +338,10 @@ impl Service {
         }
     }
 
-    /// For events that are never refused.
+    /// Queues an event of a kind that the queue never rejects.
     fn emit(&self, event: Event) {
         let refused = self.events.push(event);
-        debug_assert!(refused.is_ok(), "only messages are refused");
+        debug_assert!(refused.is_ok(), "only messages can be rejected");
     }
 
     fn finish(mut self, why: &str) {
@@ -345,7 +350,7 @@ impl Service {
         self.outbox.drain().for_each(|ticket| ticket.answer(closed()));
         self.inputs.drafts.close();
         while let Ok(Draft { permit, reply, .. }) = self.inputs.drafts.try_recv() {
-            Ticket { reply, _permit: permit }.answer(closed());
+            Waiter { reply, _permit: permit }.answer(closed());
         }
         self.emit(Event::Closed { why: why.to_owned() });
         self.events.end();
@@ -362,11 +367,11 @@ impl Service {
             conversation,
             id,
             request.to_json().into(),
-            Ticket { reply, _permit: permit },
+            Waiter { reply, _permit: permit },
         );
     }
 
-    /// What the program follows since the last time is asked for.
+    /// Schedules syncs for the conversations followed since the last call.
     fn follow(&mut self) {
         for (conversation, after) in self.inputs.follows.take() {
             self.orders

@@ -1,4 +1,4 @@
-//! Whom a client takes for an edge: who vouches for the names of `https://` edges.
+//! The certificate authorities used to verify `https://` edges.
 
 use std::io;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::sync::OnceCell;
 use tokio_rustls::TlsConnector;
 
-/// Authorities that vouch for edges. Cheap to clone.
+/// A set of trusted certificate authorities. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Trust(Authorities);
 
@@ -20,23 +20,23 @@ enum Authorities {
     Given(Arc<ClientConfig>),
 }
 
-/// Not PEM of certificates of authorities.
+/// The input does not contain valid PEM-encoded CA certificates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("no certificate of an authority in PEM")]
+#[error("no valid PEM-encoded CA certificate found")]
 pub struct TrustError;
 
 impl Trust {
-    /// The authorities that this machine trusts. They are read at the first connection that needs
+    /// Trusts the system's root certificates. They are loaded by the first connection that needs
     /// them.
     #[must_use]
     pub fn system() -> Self {
         Self(Authorities::System)
     }
 
-    /// These authorities and no others: one certificate in PEM, or several.
+    /// Trusts only the given PEM-encoded CA certificates.
     ///
     /// # Errors
-    /// When there is none in the text.
+    /// Fails if `pem` contains no certificate or an invalid one.
     pub fn authorities(pem: &str) -> Result<Self, TrustError> {
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
@@ -60,7 +60,7 @@ impl Trust {
         }
     }
 
-    /// The stream to the edge of this name, once it has proven the name.
+    /// Performs the TLS handshake over `stream` and verifies the certificate against `host`.
     pub(crate) async fn secure(&self, host: &str, stream: net::Stream) -> io::Result<net::Stream> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
@@ -71,7 +71,7 @@ impl Trust {
 
 fn system() -> io::Result<Arc<ClientConfig>> {
     let mut roots = RootCertStore::empty();
-    // Machines have some that nobody can read; the others count.
+    // System stores often contain unparsable certificates. Skip them and use the rest.
     let _ = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     config(roots).map_err(io::Error::other)
 }
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_authority_is_not_trusted() {
+    fn invalid_ca_certificates_are_rejected() {
         let garbled = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
         for pem in ["", "no PEM", garbled] {
             assert_eq!(Trust::authorities(pem).unwrap_err(), TrustError, "{pem}");
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_machine_s_own_authorities_are_read_once() {
+    async fn the_system_root_certificates_are_loaded_once() {
         let (one, other) = (Trust::system().config().await, Trust::system().config().await);
         assert!(Arc::ptr_eq(&one.unwrap(), &other.unwrap()));
     }

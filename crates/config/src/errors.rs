@@ -11,7 +11,7 @@ pub struct ConfigError {
     /// Starts at 1.
     pub line: usize,
     pub problem: String,
-    /// How to fix the problem.
+    /// A suggested fix.
     pub hint: String,
 }
 

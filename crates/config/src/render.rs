@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use crate::section::one_line;
 use crate::{Field, Kind, Layout, leaves};
 
 /// The plain keys under one TOML header. The header of the root table is empty.
@@ -77,8 +78,4 @@ pub fn reference(fields: &'static [Field]) -> String {
         }
     }
     text
-}
-
-pub(crate) fn one_line(doc: &str) -> String {
-    doc.split_whitespace().collect::<Vec<_>>().join(" ")
 }

@@ -138,7 +138,7 @@ pub struct Field {
     pub range: Option<(f64, f64)>,
 }
 
-/// How a key is read. The strings are TOML: an example value, or the default.
+/// The way in which a key is read. The strings are TOML: an example value, or the default.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     Required(&'static str),
@@ -180,7 +180,7 @@ pub fn leaves(fields: &'static [Field]) -> Vec<&'static Field> {
     fields.iter().flat_map(expand).collect()
 }
 
-/// How a subsection appears in a file.
+/// The TOML syntax of a subsection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
     /// `[key]`
@@ -240,4 +240,9 @@ impl<K: DeserializeOwned + Ord, T: Section> Nested for BTreeMap<K, T> {
         };
         Some(map.keys().filter_map(entry).collect())
     }
+}
+
+/// Joins the lines of a doc comment.
+pub(crate) fn one_line(doc: &str) -> String {
+    doc.split_whitespace().collect::<Vec<_>>().join(" ")
 }

@@ -7,7 +7,7 @@ use serde::de::{Deserialize, DeserializeOwned, Deserializer};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 
-use crate::render::one_line;
+use crate::section::one_line;
 use crate::{Diagnostics, Field, Kind, Section, leaves, suggest};
 
 /// A value or section with its line number, for errors that are found after reading.

@@ -1,5 +1,5 @@
-//! Runs consumers outside the owner of their shard, as a worker does: the same runner and the same
-//! cursors, over the log in the store.
+//! Runs consumers outside the shard's owner, for example on a worker. They use the same runner and
+//! cursors, but read the log from the store.
 
 use std::sync::Arc;
 
@@ -13,8 +13,9 @@ use super::{Consumers, runner};
 use crate::stored_log::StoredLog;
 
 impl Consumers {
-    /// Runs them on a shard that another node serves, term after term, until `stop` is cancelled.
-    /// Then it writes their cursors. The caller sees to it that nobody else runs them there.
+    /// Runs the consumers on a shard that another node serves, across terms, until `stop` is
+    /// cancelled, and then writes their cursors. The caller must ensure that no other node runs
+    /// them on this shard.
     pub async fn run_detached(
         &self,
         shard: ShardId,
@@ -36,7 +37,7 @@ impl Consumers {
             };
             tokio::join!(runners, term);
         }
-        // The next node reports it.
+        // The next node that runs these consumers reports their lag.
         self.names().for_each(|name| runner::lag_gauge(name, shard).set(0.0));
     }
 }

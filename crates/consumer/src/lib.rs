@@ -1,11 +1,12 @@
-//! What follows the committed log of a shard: notes to inboxes, and the consumers of
-//! services. A consumer is one type with one method. Its [`runner`] owns all the rest: the
-//! place in the log, the bounded window, the durable cursor, retries, metrics.
+//! Consumers of the committed log of a shard, such as the inbox notifier and the services. A
+//! consumer implements [`Consumer`]. Its [`runner`] manages the log position, the bounded window of
+//! open frames, the durable cursor, retries and metrics.
 //!
-//! Effects happen at least once, in slot order a shard; a consumer makes them idempotent. A
-//! consumer that is slow, fails or panics lags, and its lag is a metric. It never delays a commit:
-//! the owner publishes into a ring and goes on. The core names no consumer; whoever assembles it
-//! hands over a [`Consumers`].
+//! Frames are delivered at least once, in slot order per shard, so a consumer must make its effects
+//! idempotent. A consumer that is slow, fails or panics falls behind, and its lag is exported as a
+//! metric. It never delays a commit, because the owner publishes to a ring buffer without waiting.
+//! The core does not depend on any particular consumer: the code that starts it passes in a
+//! [`Consumers`].
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -33,25 +34,27 @@ use wire::{ConversationId, ShardId, Slot, TenantId, UserId};
 pub use projected::Projected;
 pub use stored_log::{Followed, follow};
 
-/// Pause before a command that was refused for now is sent again.
+/// Delay before a command that was rejected with a retryable error is sent again.
 const REFUSED_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Follows the committed log of one shard during one term of its owner.
+/// Processes the committed log of one shard during one term of its owner.
 #[async_trait]
 pub trait Consumer: Send {
-    /// The name of its cursor and its metrics. It never changes: the cursor is durable.
+    /// Returns the name used for the cursor and the metrics. It must never change, because the
+    /// cursor is stored under it.
     fn name(&self) -> &'static str;
 
-    /// Called once before the first frame, even if none comes. The consumer resumes here the work
-    /// that it keeps outside the log.
+    /// Called once before the first frame, even if no frame follows. Resumes any work that the
+    /// consumer tracks outside the log.
     fn begin(&mut self, _context: &ConsumerContext) {}
 
-    /// Takes one committed frame; frames come in slot order. While this future waits, no later
-    /// frame comes. A [`Done::When`] may be outstanding meanwhile, for a bounded number of frames.
+    /// Processes one committed frame. Frames arrive in slot order, and the next frame is not
+    /// delivered until this future completes. Work returned as [`Done::When`] continues
+    /// concurrently, for a bounded number of frames.
     ///
     /// # Errors
-    /// The consumer stands still at this frame: it is dropped, and a new one gets the frame again
-    /// after a pause.
+    /// On error the cursor stays before this frame. The consumer is dropped, and a new instance
+    /// receives the frame again after a backoff.
     async fn frame(
         &mut self,
         frame: Arc<LogFrame>,
@@ -59,15 +62,15 @@ pub trait Consumer: Send {
     ) -> Result<Done, ConsumerError>;
 }
 
-/// When the work for a frame is done, so that the cursor may pass it.
+/// When the work for a frame completes. The cursor moves past the frame only after that.
 pub enum Done {
-    /// It is.
+    /// The work is already complete.
     Now,
-    /// When this resolves. An error is one of the frame.
+    /// The work is complete when this future resolves. An error fails the frame.
     When(BoxFuture<'static, Result<(), ConsumerError>>),
 }
 
-/// Why a consumer cannot pass a frame now.
+/// The reason why a consumer failed to process a frame.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ConsumerError {
     #[error(transparent)]
@@ -78,7 +81,7 @@ pub enum ConsumerError {
     Failed(String),
 }
 
-/// What a consumer works with.
+/// Gives a consumer access to the store and to shard owners.
 #[derive(Clone)]
 pub struct ConsumerContext {
     shard: ShardId,
@@ -98,21 +101,21 @@ impl ConsumerContext {
         &self.store
     }
 
-    /// Waits until the frame in this slot is projected. Returns too when the term is over: then
-    /// nothing that follows counts.
+    /// Waits until the frame in `slot` is projected. Also returns when the term ends, in which case
+    /// the consumer's further progress is discarded.
     pub async fn projected(&self, slot: Slot) {
         let _ = self.projected.clone().reach(slot.next()).await;
     }
 
-    /// A user's own stream; none when the world does not know the tenant.
+    /// Returns the ID of a user's stream, or `None` if the tenant is unknown.
     #[must_use]
     pub fn user_stream(&self, tenant: &TenantId, user: &UserId) -> Option<ConversationId> {
         self.shard_client.user_stream(tenant, user)
     }
 
-    /// Sends a command to the owner of its conversation and waits for nothing. `permit` bounds what
-    /// is sent so: it is held until the answer comes.
-    pub fn tell(
+    /// Sends a command to the owner of the conversation without waiting for the response. `permit`
+    /// is held until the response arrives, which bounds the number of such commands in flight.
+    pub fn send_and_forget(
         &self,
         conversation: ConversationId,
         actor: Actor,
@@ -121,8 +124,8 @@ impl ConsumerContext {
     ) {
         let respond = Box::new(move |response| {
             if let Response::Answered(Err(refusal)) = response {
-                // An older owner does not know the command.
-                tracing::debug!(?refusal, %conversation, "a note was refused and is left out");
+                // An owner running an older version may not support the command.
+                tracing::debug!(?refusal, %conversation, "notification rejected, skipping it");
             }
             drop(permit);
         });
@@ -130,21 +133,23 @@ impl ConsumerContext {
         self.shard_client.send(Request { shard, conversation, actor, command, respond });
     }
 
-    /// The direct conversation of two users; none when the world does not know the tenant.
+    /// Returns the ID of the direct conversation of two users, or `None` if the tenant is unknown.
     #[must_use]
     pub fn direct(&self, tenant: &TenantId, a: &UserId, b: &UserId) -> Option<ConversationId> {
         self.shard_client.direct(tenant, a, b)
     }
 
-    /// The directory of a tenant under a letter; none when the world does not know the tenant.
+    /// Returns the ID of a tenant's user directory for one letter, or `None` if the tenant is
+    /// unknown.
     #[must_use]
     pub fn directory(&self, tenant: &TenantId, letter: char) -> Option<ConversationId> {
         self.shard_client.directory(tenant, letter)
     }
 
-    /// As [`ConsumerContext::ask`], in whatever shard the conversation is now, and again when it is
-    /// refused for now: an owner may be too old for the command.
-    pub async fn ask_until_answered(
+    /// Like [`ConsumerContext::request`], but follows redirects to the conversation's current shard
+    /// and retries retryable errors, for example from an owner that is too old to support the
+    /// command.
+    pub async fn request_with_retry(
         &self,
         conversation: ConversationId,
         actor: Actor,
@@ -153,20 +158,20 @@ impl ConsumerContext {
         let mut shard = conversation.shard;
         loop {
             let (actor, command) = (actor.clone(), command.clone());
-            match self.ask_in(shard, conversation, actor, command).await {
+            match self.request_in(shard, conversation, actor, command).await {
                 Some(Response::Moved(home)) => shard = home.shard,
                 Some(Response::Answered(Err(refusal))) if refusal.code.is_retryable() => {
                     tokio::time::sleep(REFUSED_BACKOFF).await;
                 }
                 Some(Response::Answered(answer)) => return answer,
-                // The core stops.
+                // The core is stopping.
                 None => std::future::pending().await,
             }
         }
     }
 
-    /// None when the core stops.
-    fn ask_in(
+    /// Sends a command to the owner of `shard`. Resolves to `None` if the core is stopping.
+    fn request_in(
         &self,
         shard: ShardId,
         conversation: ConversationId,
@@ -175,22 +180,22 @@ impl ConsumerContext {
     ) -> impl Future<Output = Option<Response>> + Send + use<> {
         let (answer, answered) = tokio::sync::oneshot::channel();
         let respond = Box::new(move |response| {
-            // The consumer may be gone.
+            // The consumer may have been dropped.
             let _ = answer.send(response);
         });
         self.shard_client.send(Request { shard, conversation, actor, command, respond });
         async move { answered.await.ok() }
     }
 
-    /// Sends a command to the owner of its conversation, at once. The future resolves with the
-    /// answer, for as long as it takes; requests to one shard arrive in the order of these calls.
-    pub fn ask(
+    /// Sends a command to the owner of the conversation immediately. The returned future resolves
+    /// to the response and has no timeout. Requests to one shard arrive in call order.
+    pub fn request(
         &self,
         conversation: ConversationId,
         actor: Actor,
         command: MeshCommand,
     ) -> impl Future<Output = Result<Answer, Refusal>> + Send + use<> {
-        let answered = self.ask_in(conversation.shard, conversation, actor, command);
+        let answered = self.request_in(conversation.shard, conversation, actor, command);
         async move {
             match answered.await {
                 Some(Response::Answered(answer)) => answer,
@@ -198,19 +203,19 @@ impl ConsumerContext {
                     wire::ErrorCode::HomeUnavailable,
                     "the conversation is in another shard",
                 )),
-                // The core stops.
+                // The core is stopping.
                 None => std::future::pending().await,
             }
         }
     }
 }
 
-type Make = Arc<dyn Fn() -> Box<dyn Consumer> + Send + Sync>;
+type ConsumerFactory = Arc<dyn Fn() -> Box<dyn Consumer> + Send + Sync>;
 
-/// The consumers of a core. Each owner task runs all of them.
+/// The set of consumers of a core. Every owner task runs all of them.
 #[derive(Clone, Default)]
 pub struct Consumers {
-    makes: Vec<Make>,
+    makes: Vec<ConsumerFactory>,
 }
 
 impl Consumers {
@@ -219,7 +224,7 @@ impl Consumers {
         Self::default()
     }
 
-    /// Adds one. `make` is called for each shard and term, and after each failure.
+    /// Adds a consumer. `make` is called for each shard and term, and again after each failure.
     #[must_use]
     pub fn with<C: Consumer + 'static>(
         mut self,
@@ -229,19 +234,19 @@ impl Consumers {
         self
     }
 
-    /// These and the others.
+    /// Adds all consumers of `others`.
     #[must_use]
     pub fn and(mut self, others: Self) -> Self {
         self.makes.extend(others.makes);
         self
     }
 
-    /// Each one alone, with its name.
+    /// Splits the set into sets of one consumer, each with its name.
     pub fn each(&self) -> impl Iterator<Item = (&'static str, Self)> {
         self.makes.iter().map(|make| (make().name(), Self { makes: vec![make.clone()] }))
     }
 
-    /// The names of their cursors.
+    /// Returns the cursor names of all consumers.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
         self.makes.iter().map(|make| make().name())
     }

@@ -1,15 +1,15 @@
-//! How something follows the committed log of a shard: from memory while it keeps up, from the
-//! store when it lags, and from the cursor that the last owner's follower left.
+//! Tails the committed log of a shard: from memory while the reader keeps up, and from the store
+//! when it lags. A reader resumes from the cursor written during the previous term.
 //!
-//! The owner publishes each committed frame once, into one ring a shard ([`Publisher`]). A follower
-//! that lags behind the ring reads pages of the log instead, and all that lag share one page reader
-//! ([`Pages`]). Delivery is at least once: the follower says how far its work is done, and that is
-//! written down now and then. Publishing never waits.
+//! The owner publishes each committed frame once to the shard's ring buffer ([`Publisher`]), and
+//! never waits for readers. A reader that falls behind the ring buffer reads pages of the log
+//! instead, through a cache shared by all such readers (`Pages`). Delivery is at least once: the
+//! reader reports how far it has processed the log, and that cursor is written periodically.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use conversation::consumer::{Consumer, Then};
+use conversation::consumer::{ConsumeStatus, Consumer};
 use conversation::log::{LogFrame, LogFrameError};
 use conversation::rebuild::Gap;
 use conversation::shard::Starts;
@@ -27,34 +27,35 @@ use crate::Projected;
 use crate::rebuild::{REBUILD_AFTER, Rebuild};
 use crate::retry::retry_forever;
 
-/// Committed frames kept in memory for those that follow; older ones are read from the log.
+/// Number of committed frames kept in memory for readers. Older frames are read from the store.
 const RING_FRAMES_MAX: usize = 256;
 const CURSOR_INTERVAL: Duration = Duration::from_millis(500);
-/// Pause before the log is read again where a row was missing.
+/// Delay before the log is read again after a missing row.
 const HOLE_BACKOFF: Duration = Duration::from_secs(1);
-/// Pause before a read that found damage is tried again.
+/// Delay before retrying a read that found corrupt data.
 const DAMAGE_BACKOFF: Duration = Duration::from_secs(10);
 
-/// The committed log of one shard in one term. Cheap to clone.
+/// The committed log of one shard during one term. Cheap to clone.
 #[derive(Clone)]
 pub struct CommittedLog {
     pub shard: ShardId,
     pub starts: Starts,
     pub epoch: Epoch,
-    /// Everything before it is acknowledged. It moves after the frame was published.
+    /// All slots before this one are acknowledged. It advances after the frame has been published.
     pub committed: watch::Receiver<Slot>,
-    /// Everything before it is projected.
+    /// All slots before this one are projected.
     pub projected: Projected,
-    /// Cancelled when the term is over.
+    /// Cancelled when the term ends.
     pub over: CancellationToken,
     pub store: Arc<dyn Store>,
-    /// Another node serves the shard: every frame comes from the store, none through the ring.
+    /// Whether another node serves the shard, in which case all frames come from the store and none
+    /// from the ring buffer.
     pub(super) is_stored: bool,
     pages: Arc<Pages>,
     ring: broadcast::WeakSender<Arc<LogFrame>>,
 }
 
-/// The owner's end of a [`CommittedLog`]. Dropped, it ends the term for all that follow.
+/// The owner's side of a [`CommittedLog`]. Dropping it ends the term for all readers.
 pub struct Publisher {
     ring: broadcast::Sender<Arc<LogFrame>>,
     _over: DropGuard,
@@ -85,61 +86,63 @@ impl Publisher {
         (Self { ring, _over: over.drop_guard() }, log)
     }
 
-    /// Publishes a committed frame, before the committed mark moves past it. Never waits.
+    /// Publishes a committed frame without waiting. Must be called before the committed mark moves
+    /// past the frame.
     pub fn publish(&self, frame: &Arc<LogFrame>) {
-        // Nobody follows: that is fine.
+        // Sending fails only if there are no readers.
         let _ = self.ring.send(frame.clone());
     }
 }
 
-/// One that follows a [`CommittedLog`], at its own pace, with a durable cursor.
+/// An independent reader of a [`CommittedLog`], with a durable cursor.
 pub struct LogTail {
     pub log: CommittedLog,
-    /// None: the follower keeps its cursor itself.
+    /// The key of the stored cursor, or `None` if the caller persists the cursor.
     mark: Option<Mark>,
     consumer: Consumer,
     written: Option<Position>,
-    /// Since when the next row is committed and not in the log.
+    /// When the next row was first found to be committed but missing from the log.
     missing_since: Option<Instant>,
     rebuild: Option<Rebuild>,
-    /// None: the term was over before this began.
+    /// `None` if the term had already ended when this reader was opened.
     frames: Option<broadcast::Receiver<Arc<LogFrame>>>,
     tick: Interval,
 }
 
-/// What there is to do.
+/// The next action for a reader of the log.
 pub enum Next {
-    /// A frame from memory, to be shown to [`LogTail::advance`].
+    /// A frame from the ring buffer. Pass it to [`LogTail::advance`].
     Frame(Arc<LogFrame>),
-    /// The ring has no longer what comes next: [`LogTail::page`].
+    /// The ring buffer no longer holds the next frame. Call [`LogTail::page`].
     Behind,
-    /// Time for [`LogTail::write_cursor`].
+    /// The cursor should be written. Call [`LogTail::write_cursor`].
     WriteCursor,
-    /// The term is over.
+    /// The term has ended.
     Ended,
 }
 
-/// What follows everything taken.
+/// The data that follows the reader's cursor.
 pub enum Page {
-    /// Committed rows of the log: [`LogTail::pass`] each. Empty: read again.
+    /// Committed log rows. Call [`LogTail::pass`] for each one. If the list is empty, read again.
     Rows(Vec<(Position, Result<LogFrame, LogFrameError>)>),
-    /// A part of what the log has no longer, made from the projections. The cursor stays.
+    /// A frame rebuilt from the projections for a trimmed part of the log. The cursor does not
+    /// move.
     Rebuilt(LogFrame),
-    /// All of it was made; the cursor stands behind it.
+    /// The trimmed part is fully rebuilt, and the cursor has moved past it.
     RebuiltAll,
 }
 
 impl LogTail {
-    /// From the cursor under this name.
+    /// Opens a reader at the cursor stored under `name`.
     pub async fn open(name: &'static str, log: CommittedLog) -> Self {
         let mark = Mark::Consumer(SmolStr::new_static(name));
-        // Subscribed before the cursor is read: nothing between the two is missed.
+        // Subscribe before reading the cursor, so that no frame is missed in between.
         let frames = log.ring.upgrade().map(|ring| ring.subscribe());
         let written = read_despite_damage(|| log.store.mark(log.shard, &mark)).await;
         Self { mark: Some(mark), written, frames, ..Self::unnamed(log, written) }
     }
 
-    /// From a cursor that the caller keeps. It reads pages only.
+    /// Opens a reader at a cursor that the caller persists. It reads only from the store.
     pub(super) fn unnamed(log: CommittedLog, cursor: Option<Position>) -> Self {
         let mut tick = tokio::time::interval(CURSOR_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -158,26 +161,28 @@ impl LogTail {
         tail
     }
 
-    /// Goes on from this place, or from where the log forked before it.
+    /// Moves to `cursor`, or to the fork point if the log forked before it.
     pub fn go_to(&mut self, cursor: Option<Position>) {
         self.consumer = Consumer::new(cursor);
         self.consumer.rewind(&self.log.starts);
     }
 
-    /// The place behind everything taken.
+    /// Returns the position after the last frame read.
     pub fn cursor(&self) -> Position {
         self.consumer.cursor()
     }
 
-    /// What is next. `room`: whether the follower can take more. Cancel safe.
+    /// Waits for the next action. `room` is whether the reader can accept another frame. Cancel
+    /// safe.
     pub async fn next(&mut self, room: bool) -> Next {
         let Some(frames) = &mut self.frames else { return Next::Ended };
         loop {
-            // A frame is published before the mark moves. If none waits and the mark is ahead, the
-            // ring has dropped one.
+            // A frame is published before the mark advances. If the mark is ahead and no frame is
+            // queued, the ring buffer has dropped one.
             let behind = self.consumer.next_slot() < *self.log.committed.borrow_and_update();
             if room && behind && frames.is_empty() {
-                // Under load a reader of the store is always behind.
+                // Under load, a reader that uses only the store is always behind, but must still
+                // write its cursor.
                 let is_due = self.log.is_stored && self.tick.tick().now_or_never().is_some();
                 return if is_due { Next::WriteCursor } else { Next::Behind };
             }
@@ -195,26 +200,26 @@ impl LogTail {
         }
     }
 
-    /// Moves behind a frame. Returns the cursor before it; none when it is not the next one: it was
-    /// seen already, or the ring has dropped one before it.
+    /// Advances past a frame and returns the previous cursor. Returns `None` if the frame is not
+    /// the next one, because it was already read or the ring buffer dropped an earlier frame.
     pub fn advance(&mut self, frame: &LogFrame) -> Option<Position> {
         (frame.slot == self.consumer.next_slot()).then(|| self.pass(frame.at()))
     }
 
-    /// Whether this slot is the next one.
+    /// Returns whether `slot` is the next slot to read.
     pub fn is_next(&self, slot: Slot) -> bool {
         slot == self.consumer.next_slot()
     }
 
-    /// Moves behind the next row, whatever it holds. Returns the cursor before it.
+    /// Advances past the next row regardless of its content, and returns the previous cursor.
     pub fn pass(&mut self, at: Position) -> Position {
         let before = self.consumer.cursor();
         self.consumer = Consumer::new(Some(Position { slot: at.slot.next(), ..at }));
         before
     }
 
-    /// Reads a page from the store. Moves nothing before [`Page::RebuiltAll`]. Where a row of the
-    /// log is missing it waits a moment.
+    /// Reads a page from the store. Does not move the cursor, except when it returns
+    /// [`Page::RebuiltAll`]. Sleeps briefly if a log row is missing.
     pub async fn page(&mut self) -> Page {
         if let Some(rebuild) = self.rebuild.take() {
             return self.rebuilt(rebuild).await;
@@ -225,15 +230,19 @@ impl LogTail {
         let taken = reading.take(&rows, rows.len() < ROWS_MAX, &self.log.starts, committed);
         let page = taken.rows.iter().map(|row| (row.at, LogFrame::from_row(row))).collect();
         match taken.then {
-            Then::Hole(slot) if taken.rows.is_empty() => self.missing(slot).await,
-            Then::Hole(_) | Then::ReadOn | Then::CaughtUp | Then::StaleStarts(_) => {
+            ConsumeStatus::Hole(slot) if taken.rows.is_empty() => self.missing(slot).await,
+            ConsumeStatus::Hole(_)
+            | ConsumeStatus::ReadOn
+            | ConsumeStatus::CaughtUp
+            | ConsumeStatus::StaleStarts(_) => {
                 self.missing_since = None;
             }
         }
         Page::Rows(page)
     }
 
-    /// This slot is committed, and the log does not have it: not yet, or not any more.
+    /// Handles a committed slot that is missing from the log, because it is not replicated yet or
+    /// has been trimmed.
     async fn missing(&mut self, slot: Slot) {
         let projected = self.log.projected.slot();
         let since = *self.missing_since.get_or_insert_with(Instant::now);
@@ -249,7 +258,7 @@ impl LogTail {
             tracing::warn!(
                 shard = %self.log.shard,
                 slot = slot.0,
-                "a committed row is not in the log, retrying"
+                "committed row is missing from the log, retrying"
             );
             tokio::time::sleep(HOLE_BACKOFF).await;
         }
@@ -266,8 +275,8 @@ impl LogTail {
                 self.go_to(Some(rebuild.end()));
                 Page::RebuiltAll
             }
-            Err(not_now) => {
-                tracing::warn!(shard = %self.log.shard, %not_now, "rebuild of trimmed log rows waits");
+            Err(error) => {
+                tracing::warn!(shard = %self.log.shard, %error, "failed to rebuild trimmed log rows, retrying");
                 self.rebuild = Some(rebuild);
                 tokio::time::sleep(HOLE_BACKOFF).await;
                 Page::Rows(Vec::new())
@@ -275,8 +284,8 @@ impl LogTail {
         }
     }
 
-    /// Writes down that everything before `cursor` is done, unless that is known. A write that
-    /// fails is made up for by the next one.
+    /// Persists that all frames before `cursor` are processed, unless that is already stored. A
+    /// failed write is ignored, because the next write supersedes it.
     pub async fn write_cursor(&mut self, cursor: Position) {
         let Some(mark) = &self.mark else { return };
         if self.written.is_some_and(|written| written >= cursor) {
@@ -284,12 +293,13 @@ impl LogTail {
         }
         match self.log.store.write_mark(self.log.shard, mark, cursor).await {
             Ok(()) => self.written = Some(cursor),
-            Err(error) => tracing::debug!(%error, ?mark, "cursor not written"),
+            Err(error) => tracing::debug!(%error, ?mark, "failed to write the consumer cursor"),
         }
     }
 }
 
-/// Reads until the store answers. Damage is reported and read again: a follower has time.
+/// Retries a read until it succeeds. Corrupt data is logged and retried too, because a log reader
+/// can afford to wait.
 pub(super) async fn read_despite_damage<T, F: Future<Output = Result<T, StoreError>>>(
     mut read: impl FnMut() -> F,
 ) -> T {
@@ -297,7 +307,7 @@ pub(super) async fn read_despite_damage<T, F: Future<Output = Result<T, StoreErr
         match retry_forever(&mut read).await {
             Ok(answer) => return answer,
             Err(error) => {
-                tracing::error!(%error, "a read found damage, retrying");
+                tracing::error!(%error, "read found corrupt data, retrying");
                 tokio::time::sleep(DAMAGE_BACKOFF).await;
             }
         }

@@ -1,4 +1,4 @@
-//! Pages of a shard log, read once for all that lag behind the ring.
+//! A cache of log pages, shared by all readers of a shard that have fallen behind the ring buffer.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,19 +9,21 @@ use wire::Slot;
 
 use super::log_tail::{CommittedLog, read_despite_damage};
 
-/// Log rows read at once.
+/// Number of log rows per page.
 pub(super) const ROWS_MAX: usize = 64;
-/// Pages kept: those that lag are seldom at the same place.
+/// Number of cached pages. Lagging readers are rarely at the same position, so several are kept.
 const PAGES_MAX: usize = 4;
 
-/// The latest pages of one term. Only full pages without a hole are kept: those never change.
+/// The most recently read pages of one term. Only full pages without gaps are cached, because those
+/// never change.
 #[derive(Default)]
 pub(super) struct Pages {
     latest: Mutex<VecDeque<(Slot, Arc<Vec<LogRow>>)>>,
 }
 
 impl Pages {
-    /// The rows from this slot on. One read at a time: who comes meanwhile finds the page here.
+    /// Returns a page of rows starting at `from`. Reads are serialized, so a concurrent caller
+    /// finds the page in the cache.
     pub(super) async fn read(&self, log: &CommittedLog, from: Slot) -> Arc<Vec<LogRow>> {
         let mut latest = self.latest.lock().await;
         if let Some((_, rows)) = latest.iter().find(|(first, _)| *first == from) {
@@ -59,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_full_page_of_committed_rows_without_a_hole_is_kept() {
+    fn only_full_pages_of_committed_rows_without_gaps_are_cached() {
         let row = |slot| LogRow {
             at: Position { epoch: Epoch(1), slot: Slot(slot) },
             frame: Bytes::new(),
@@ -67,8 +69,8 @@ mod tests {
         let full: Vec<_> = (5..5 + ROWS_MAX as u64).map(row).collect();
         assert!(is_settled(&full, Slot(5), Slot(1_000)));
         assert!(!is_settled(&full, Slot(5), Slot(6)), "not committed");
-        assert!(!is_settled(&full, Slot(4), Slot(1_000)), "the first is missing");
-        assert!(!is_settled(&full[..3], Slot(5), Slot(1_000)), "more may follow");
+        assert!(!is_settled(&full, Slot(4), Slot(1_000)), "the first row is missing");
+        assert!(!is_settled(&full[..3], Slot(5), Slot(1_000)), "more rows may follow");
         let mut holed = full;
         holed.remove(7);
         holed.push(row(5 + ROWS_MAX as u64));

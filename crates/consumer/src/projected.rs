@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use wire::Slot;
 
-/// The slot before which everything is projected. Cheap to clone.
+/// Tracks the slot before which everything is projected. Cheap to clone.
 #[derive(Clone)]
 pub struct Projected {
     slot: watch::Receiver<Slot>,
@@ -13,7 +13,8 @@ pub struct Projected {
 }
 
 impl Projected {
-    /// With its other ends: how far the log is projected, and how far somebody wants it.
+    /// Creates a tracker, with the projector's sender for the projected slot and its receiver for
+    /// the slot that readers are waiting for.
     pub fn channel(start: Slot) -> (Self, watch::Sender<Slot>, watch::Receiver<Slot>) {
         let (projected, slot) = watch::channel(start);
         let (wanted, wanted_in) = watch::channel(start);
@@ -24,7 +25,7 @@ impl Projected {
         *self.slot.borrow()
     }
 
-    /// Hurries the projector: somebody waits for everything before this slot.
+    /// Requests that all slots before `slot` be projected without the batching delay.
     pub fn want(&self, slot: Slot) {
         if self.slot() < slot {
             self.wanted.send_if_modified(|wanted| {
@@ -35,14 +36,14 @@ impl Projected {
         }
     }
 
-    /// Hurries the projector, and waits until everything before this slot is projected. An error
-    /// when the term is over.
+    /// Requests that all slots before `slot` be projected without the batching delay, and waits
+    /// until they are. Returns an error if the term ends.
     pub async fn reach(&mut self, slot: Slot) -> Result<(), watch::error::RecvError> {
         self.want(slot);
         self.slot.wait_for(|projected| *projected >= slot).await.map(|_| ())
     }
 
-    /// For those who hurry nothing.
+    /// Returns a receiver that observes progress without speeding up the projector.
     pub fn watch(&self) -> watch::Receiver<Slot> {
         self.slot.clone()
     }

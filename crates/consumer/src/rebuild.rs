@@ -1,82 +1,94 @@
-//! Rebuilds log frames from projections when the log has been trimmed ([`conversation::rebuild`]).
-//! A scan over all conversations finds those that may have a change in the gap; each of them is
-//! read from where the gap began.
+//! Rebuilds log frames from the projections after the log has been trimmed
+//! ([`conversation::rebuild`]). A scan of all conversations finds those that may have a change in
+//! the gap, and each of them is read from the start of the gap.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::log::LogFrame;
-use conversation::rebuild::{Gap, Rebuilt};
+use conversation::rebuild::{FrameRebuilder, Gap};
 use store::{ConversationRef, Store, StoreError};
 use wire::{ConversationId, Position};
 
-/// A committed row that is missing for this long was trimmed.
+/// A committed row that is missing for this long is assumed to have been trimmed.
 pub const REBUILD_AFTER: Duration = Duration::from_secs(5);
-const CHANGES_AT_ONCE: usize = 256;
+const CHANGES_PER_READ: usize = 256;
 
-/// The frames of one gap, in the order in which their conversations are found.
+/// Produces the frames for one gap in the log, in the order in which the scan finds their
+/// conversations.
 pub struct Rebuild {
     store: Arc<dyn Store>,
     gap: Gap,
     met: VecDeque<ConversationRef>,
-    walk: Walk,
-    /// All that were met: receipts have no place in the log, so those of all are read.
+    walk: ScanState,
+    /// The scanned conversations whose receipts are still to be read. Stored receipts have no log
+    /// position, so those of every conversation are read.
     receipts_of: VecDeque<ConversationId>,
     reading: Option<Reading>,
     frames: VecDeque<LogFrame>,
-    /// Frames made so far.
+    /// The number of frames produced so far.
     count: u64,
 }
 
 #[derive(Clone, Copy)]
-enum Walk {
-    Begins,
-    GoesOnAfter(ConversationId),
-    IsDone,
+enum ScanState {
+    NotStarted,
+    ResumeAfter(ConversationId),
+    Finished,
 }
 
-/// A conversation that is being read.
+/// The state of the conversation that is being read.
 struct Reading {
     conversation: ConversationId,
-    rebuilt: Rebuilt,
-    /// Everything up to it was read.
+    rebuilt: FrameRebuilder,
+    /// All changes up to this version have been read.
     ver: u64,
-    /// The last change to read.
+    /// The last version to read.
     head_ver: u64,
 }
 
-/// Why there is no next frame now.
+/// The reason why the next frame cannot be rebuilt now.
 #[derive(Debug, thiserror::Error)]
-pub enum NotNow {
+pub enum RebuildError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("change {ver} of {conversation} is not there")]
+    #[error("change {ver} of {conversation} is missing")]
     Missing { conversation: ConversationId, ver: u64 },
 }
 
 impl Rebuild {
-    /// From the projections of this store.
+    /// Starts a rebuild from the projections in `store`.
     pub fn new(store: Arc<dyn Store>, gap: Gap) -> Self {
         tracing::warn!(
             shard = %gap.shard,
             from = gap.from.0,
             until = gap.until.0,
-            "log rows are trimmed, rebuilding them from the projections"
+            "log rows were trimmed, rebuilding them from the projections"
         );
         metrics::counter!("hearth_consumer_rebuilds_total").increment(1);
         let (met, receipts_of, frames) = (VecDeque::new(), VecDeque::new(), VecDeque::new());
-        Self { store, gap, met, walk: Walk::Begins, receipts_of, reading: None, frames, count: 0 }
+        Self {
+            store,
+            gap,
+            met,
+            walk: ScanState::NotStarted,
+            receipts_of,
+            reading: None,
+            frames,
+            count: 0,
+        }
     }
 
-    /// Where the consumer goes on in the log when there is no frame left.
+    /// Returns the log position at which the consumer resumes after the last rebuilt frame.
     pub fn end(&self) -> Position {
         self.gap.end()
     }
 
-    /// The next frame; none at the end. After an error it may be called again, and misses nothing.
-    /// Not cancel safe: a dropped future may take frames with it; begin a new rebuild then.
-    pub async fn next(&mut self) -> Result<Option<LogFrame>, NotNow> {
+    /// Returns the next frame, or `None` at the end. It can be called again after an error without
+    /// skipping anything. Not cancel safe: dropping the future may lose frames, so start a new
+    /// rebuild in that case.
+    pub async fn next(&mut self) -> Result<Option<LogFrame>, RebuildError> {
         loop {
             if let Some(frame) = self.frames.pop_front() {
                 self.count += 1;
@@ -92,26 +104,26 @@ impl Rebuild {
                 receipts.extend(self.store.delivered(id, None).await?);
                 self.frames.extend(self.gap.with_receipts(receipts));
                 self.receipts_of.pop_front();
-            } else if !self.walk_on().await? {
+            } else if !self.scan_page().await? {
                 tracing::info!(
                     shard = %self.gap.shard,
                     frames = self.count,
-                    "trimmed log rows are rebuilt"
+                    "finished rebuilding trimmed log rows"
                 );
                 return Ok(None);
             }
         }
     }
 
-    /// Scans one page of conversations. Returns false at the end.
-    async fn walk_on(&mut self) -> Result<bool, StoreError> {
+    /// Scans one page of conversations. Returns `false` if the scan is already complete.
+    async fn scan_page(&mut self) -> Result<bool, StoreError> {
         let after = match self.walk {
-            Walk::Begins => None,
-            Walk::GoesOnAfter(after) => Some(after),
-            Walk::IsDone => return Ok(false),
+            ScanState::NotStarted => None,
+            ScanState::ResumeAfter(after) => Some(after),
+            ScanState::Finished => return Ok(false),
         };
         let stretch = self.store.conversations(self.gap.shard, after).await?;
-        self.walk = stretch.next.map_or(Walk::IsDone, Walk::GoesOnAfter);
+        self.walk = stretch.next.map_or(ScanState::Finished, ScanState::ResumeAfter);
         self.receipts_of.extend(stretch.met.iter().map(|met| met.head.conversation));
         self.met.extend(
             stretch.met.into_iter().filter(|met| met.moved || self.gap.may_hold(&met.head)),
@@ -119,30 +131,31 @@ impl Rebuild {
         Ok(true)
     }
 
-    /// A conversation that has moved is read from its beginning; of another the last pages are
-    /// skimmed until one begins before the gap.
+    /// Finds the version at which to start reading a conversation. A moved conversation is read
+    /// from its beginning. For others, it steps back page by page until a page begins before the
+    /// gap.
     async fn begin(&self, met: ConversationRef) -> Result<Reading, StoreError> {
         let (conversation, head_ver) = (met.head.conversation, met.head.head_ver);
         let mut ver = if met.moved { 0 } else { head_ver };
         while ver > 0 {
-            ver = ver.saturating_sub(CHANGES_AT_ONCE as u64);
+            ver = ver.saturating_sub(CHANGES_PER_READ as u64);
             let first = self.store.placed_changes(conversation, ver, 1).await?;
             if first.first().is_some_and(|(at, _)| self.gap.is_before(*at)) {
                 break;
             }
         }
-        Ok(Reading { conversation, rebuilt: Rebuilt::new(conversation), ver, head_ver })
+        Ok(Reading { conversation, rebuilt: FrameRebuilder::new(conversation), ver, head_ver })
     }
 
-    async fn read_on(&mut self) -> Result<(), NotNow> {
+    async fn read_on(&mut self) -> Result<(), RebuildError> {
         let Some(reading) = &mut self.reading else { return Ok(()) };
         let Reading { conversation, ver, head_ver, .. } = *reading;
         let left = usize::try_from(head_ver - ver).unwrap_or(usize::MAX);
         if left > 0 {
             let page =
-                self.store.placed_changes(conversation, ver, left.min(CHANGES_AT_ONCE)).await?;
+                self.store.placed_changes(conversation, ver, left.min(CHANGES_PER_READ)).await?;
             if page.is_empty() {
-                return Err(NotNow::Missing { conversation, ver: ver + 1 });
+                return Err(RebuildError::Missing { conversation, ver: ver + 1 });
             }
             for (at, change) in page {
                 reading.ver = change.ver;

@@ -1,4 +1,4 @@
-//! Retries reads of the store: a replica may be away for a moment, and a reader has time.
+//! Retries store reads after transient errors, such as a replica that is briefly unavailable.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use tasks::{Backoff, retry};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
-/// Reads until the store answers, or says that it never will.
+/// Retries a read until it succeeds or fails with a permanent error.
 pub async fn retry_forever<T, F>(read: impl FnMut() -> F) -> Result<T, StoreError>
 where
     F: Future<Output = Result<T, StoreError>>,
@@ -15,7 +15,7 @@ where
     retry::forever(BACKOFF, is_transient, read).await
 }
 
-/// As [`retry_forever`], but gives up after `timeout` with the last error.
+/// Like [`retry_forever`], but returns the last error after `timeout`.
 pub async fn retry_within<T, F>(timeout: Duration, read: impl FnMut() -> F) -> Result<T, StoreError>
 where
     F: Future<Output = Result<T, StoreError>>,
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_may_pass_is_waited_for_and_damage_is_not() {
+    async fn transient_errors_are_retried_and_corruption_is_not() {
         let mut failures = 3;
         let answered = retry_forever(|| {
             failures -= 1;
@@ -52,6 +52,6 @@ mod tests {
         let never =
             retry_within(timeout, || std::future::ready(Err::<(), _>(StoreError::Unknown))).await;
         assert_eq!(never, Err(StoreError::Unknown));
-        assert!(began.elapsed() < timeout * 100, "it does give up");
+        assert!(began.elapsed() < timeout * 100, "the retries stop after the timeout");
     }
 }

@@ -1,7 +1,7 @@
-//! Runs one consumer for one shard and term: follows the log, bounds what is outstanding, writes
-//! the cursor, reports the lag. When the consumer fails or panics, it is made anew after a pause
-//! and goes on from the cursor. A row that cannot be read stops it too: to skip one would lose its
-//! effects without a word.
+//! Runs one consumer for one shard and term: follows the log, bounds outstanding work, writes the
+//! cursor and reports the lag. If the consumer fails or panics, a new instance resumes from the
+//! cursor after a backoff. An unreadable row also blocks the consumer, because skipping it would
+//! silently lose its effects.
 
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
@@ -15,7 +15,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use tasks::{Backoff, Tasks};
 use wire::{Position, ShardId};
 
-use super::{Consumer, ConsumerContext, ConsumerError, Consumers, Done, Make};
+use super::{Consumer, ConsumerContext, ConsumerError, ConsumerFactory, Consumers, Done};
 use crate::log_tail::{CommittedLog, LogTail, Next, Page};
 use shard_client::ShardClient;
 
@@ -46,7 +46,7 @@ pub fn start(
     }
 }
 
-/// A future for each consumer, which runs it until the term is over.
+/// Returns one future per consumer, which runs it until the term ends.
 pub(super) fn all(
     consumers: &Consumers,
     log: &CommittedLog,
@@ -82,30 +82,30 @@ pub(super) fn lag_gauge(name: &'static str, shard: ShardId) -> metrics::Gauge {
 
 struct Runner {
     name: &'static str,
-    make: Make,
+    make: ConsumerFactory,
     log: CommittedLog,
     context: ConsumerContext,
-    /// None outside the owner.
+    /// `None` when running outside the shard's owner.
     progress: Option<Arc<dyn LagObserver>>,
     frames_open_max: usize,
     lag: metrics::Gauge,
 }
 
-/// Why a consumer stands still.
+/// The reason why a consumer stopped.
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     #[error(transparent)]
     Consumer(#[from] ConsumerError),
-    #[error("a row cannot be read: {0}")]
+    #[error("failed to decode a log row: {0}")]
     Row(#[from] LogFrameError),
-    #[error("it panicked")]
+    #[error("the consumer panicked")]
     Panicked,
 }
 
 impl Runner {
     async fn run(self) {
         let mut backoff = Backoff::new(RETRY_BACKOFF, RETRY_BACKOFF_MAX);
-        // Everything before it was done when the consumer failed last.
+        // The cursor at the time of the last failure.
         let mut failed_at = None;
         loop {
             let mut done = Position::default();
@@ -135,7 +135,8 @@ impl Runner {
         }
     }
 
-    /// Runs a new consumer until it fails, or until the term is over. `done`: how far it came.
+    /// Runs a new consumer instance until it fails or the term ends. Updates `done` with its
+    /// progress.
     async fn attempt(
         &self,
         done: &mut Position,
@@ -144,7 +145,7 @@ impl Runner {
         let open = LogTail::open(self.name, self.log.clone());
         let Some(mut tail) = self.log.over.run_until_cancelled(open).await else { return Ok(()) };
         *done = tail.cursor();
-        let mut work = Work {
+        let mut work = ActiveConsumer {
             runner: self,
             consumer: (self.make)(),
             window: Window::default(),
@@ -163,7 +164,8 @@ impl Runner {
         ended
     }
 
-    /// `failed_at`: until the cursor has passed it, the consumer counts as failing.
+    /// Reports the lag. The consumer is reported as failing until the cursor has passed
+    /// `failed_at`.
     fn report(&self, cursor: Position, failed_at: Option<Position>) {
         let lag = self.log.committed.borrow().0.saturating_sub(cursor.slot.0);
         self.lag.set(lag as f64);
@@ -174,19 +176,19 @@ impl Runner {
     }
 }
 
-/// One consumer at work.
-struct Work<'a> {
+/// A running consumer instance and its progress.
+struct ActiveConsumer<'a> {
     runner: &'a Runner,
     consumer: Box<dyn Consumer>,
     window: Window,
-    /// Everything before it is done.
+    /// All frames before this position are fully processed.
     cursor: &'a mut Position,
-    /// Where the last one failed.
+    /// The cursor at which the previous instance failed.
     failed_at: Option<Position>,
     tick: tokio::time::Interval,
 }
 
-impl Work<'_> {
+impl ActiveConsumer<'_> {
     async fn follow(&mut self, tail: &mut LogTail) -> Result<(), Failure> {
         loop {
             let room = self.window.len() < self.runner.frames_open_max;
@@ -214,7 +216,7 @@ impl Work<'_> {
         }
     }
 
-    /// Takes a page of the log from the store.
+    /// Reads and processes one page of the log from the store.
     async fn catch_up(&mut self, tail: &mut LogTail) -> Result<(), Failure> {
         match tail.page().await {
             Page::Rows(rows) => {
@@ -231,8 +233,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Shows the consumer a frame, once there is room for it. What is outstanding goes on
-    /// meanwhile, and the lag is reported.
+    /// Passes a frame to the consumer once the window has room. While waiting, it keeps driving
+    /// outstanding work and reporting the lag.
     async fn take(&mut self, frame: Arc<LogFrame>, before: Position) -> Result<(), Failure> {
         let Self { runner, consumer, window, cursor, failed_at, tick } = self;
         while window.len() >= runner.frames_open_max {
@@ -261,7 +263,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Moves the cursor up to the first frame that is not done; `taken` when all are.
+    /// Advances the cursor to the first unfinished frame, or to `taken` if all frames are finished.
     fn settle(&mut self, taken: Position) {
         *self.cursor = self.window.first().unwrap_or(taken);
     }
@@ -269,12 +271,12 @@ impl Work<'_> {
 
 type Outcome = Result<(), ConsumerError>;
 
-/// Frames with work outstanding, oldest first.
+/// The frames with outstanding work, oldest first.
 #[derive(Default)]
 struct Window {
-    /// The cursor before each, and whether it is done.
+    /// For each frame, the cursor before it and whether it is finished.
     frames: VecDeque<(Position, bool)>,
-    /// Number of the first one.
+    /// The sequence number of the first entry in `frames`.
     first: u64,
     running: FuturesUnordered<BoxFuture<'static, (u64, Outcome)>>,
 }
@@ -284,7 +286,7 @@ impl Window {
         self.frames.len()
     }
 
-    /// The cursor before the first one that is not done.
+    /// Returns the cursor before the first unfinished frame.
     fn first(&self) -> Option<Position> {
         self.frames.front().map(|(before, _)| *before)
     }
@@ -320,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cursor_waits_for_the_first_frame_that_is_not_done() {
+    fn the_cursor_stops_at_the_first_unfinished_frame() {
         let mut window = Window::default();
         for slot in 3..6 {
             window.push(at(slot), Box::pin(std::future::pending()));
@@ -330,7 +332,7 @@ mod tests {
         window.done(0, Ok(())).unwrap();
         assert_eq!((window.first(), window.len()), (Some(at(5)), 1));
         window.done(2, Err(ConsumerError::Failed("x".into()))).unwrap_err();
-        assert_eq!(window.first(), Some(at(5)), "a frame that failed is not passed");
+        assert_eq!(window.first(), Some(at(5)), "the cursor must not pass a failed frame");
         window.done(2, Ok(())).unwrap();
         assert_eq!(window.first(), None);
     }

@@ -1,11 +1,12 @@
-//! The committed log of a shard that this node does not serve, read from the store alone.
+//! Reads the committed log of a shard that this node does not serve, using only the store.
 //!
-//! The owner writes [`Mark::Committed`] five times a second while it commits. A [`StoredLog`] polls
-//! that mark and shows each term as a [`CommittedLog`], so a [`LogTail`] follows it as it does
-//! inside the owner. An idle shard costs reads of one cell, nearly all of them in this region.
+//! While it commits, the owner writes [`Mark::Committed`] five times per second. A `StoredLog`
+//! polls that mark and exposes each term as a [`CommittedLog`], so a [`LogTail`] works as it does
+//! inside the owner. An idle shard costs only single-cell reads, almost all of them in this region.
 //!
-//! Rows, projections and cursors of a single-region shard are read in the region that serves it:
-//! only that one is sure to have them. While it is lost and not failed over, its readers wait.
+//! The rows, projections and cursors of a single-region shard are read in the region that serves
+//! it, because only that region is guaranteed to have them. While that region is down and not
+//! failed over, readers wait.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,33 +22,37 @@ use wire::{Durability, Position, ShardId, Slot};
 use super::log_tail::{CommittedLog, LogTail, Page, Publisher, read_despite_damage};
 use crate::Projected;
 
-/// Between two reads of a mark that somebody waits for.
+/// Polling interval for a mark that a reader is waiting for.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Between two reads at the shard's quorum: this region's copy may have missed a write.
+/// Polling interval for quorum reads, which are needed because this region's replica may have
+/// missed a write.
 const QUORUM_POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// Between two reads of a single-region shard's lease: this region may have missed a failover.
+/// Polling interval for the lease of a single-region shard, which detects a failover that this
+/// region would otherwise miss.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_secs(15);
-/// Pause before a row that is no frame is read again.
+/// Delay before a row that failed to decode is read again.
 const DAMAGE_BACKOFF: Duration = Duration::from_secs(10);
-/// Frames that wait for the reader of a stream. Full: the log is not read.
+/// Maximum number of frames buffered for the reader of a stream. When the buffer is full, reading
+/// the log pauses.
 const FRAMES_AHEAD_MAX: usize = 16;
 
-/// A committed frame, and the place behind it.
+/// A committed frame and the log position after it.
 #[derive(Clone, Debug)]
 pub struct Followed {
-    /// It may be empty, and then only moves the cursor.
+    /// The frame. It may be empty, in which case it only advances the cursor.
     pub frame: Arc<LogFrame>,
-    /// Follow from here to get what comes after the frame.
+    /// The position from which to resume after this frame.
     pub cursor: Position,
 }
 
-/// The committed frames of a shard from a cursor on, or from its beginning, in slot order. The
-/// stream outlasts takeovers and outages of the store. It ends only when `tasks` stop.
+/// Returns a stream of a shard's committed frames in slot order, starting at `from` or at the
+/// beginning of the log. The stream survives takeovers and store outages, and ends only when
+/// `tasks` stop.
 ///
-/// - After a failover that lost frames it goes back to the fork. Changes then come again with a
-///   `ver` that was seen before and a higher epoch; they replace the lost ones.
-/// - Trimmed frames are rebuilt from the projections, conversation by conversation. Meanwhile the
-///   cursor stands still.
+/// - After a failover that lost frames, it rewinds to the fork. Changes then arrive with a `ver`
+///   that was seen before and a higher epoch, and replace the lost changes.
+/// - Trimmed frames are rebuilt from the projections, one conversation at a time. The cursor does
+///   not advance during a rebuild.
 #[must_use]
 pub fn follow(
     store: Arc<dyn Store>,
@@ -56,7 +61,7 @@ pub fn follow(
     tasks: &Tasks,
 ) -> BoxStream<'static, Followed> {
     let (out, mut followed) = mpsc::channel(FRAMES_AHEAD_MAX);
-    // A task of its own: a stream that is not polled must not hold a request of the store open.
+    // Use a separate task, so that a stream that is not polled cannot keep a store request open.
     tasks.spawn_until_stop("follow", async move {
         let mut cursor = from;
         let terms = async {
@@ -76,7 +81,8 @@ pub fn follow(
     stream::poll_fn(move |context| followed.poll_recv(context)).boxed()
 }
 
-/// Returns when nobody listens. Cancel safe: `sent` is the cursor of the last frame that was sent.
+/// Sends frames until the receiver is dropped. Cancel safe: `sent` is always the cursor of the last
+/// frame sent.
 async fn send_frames(
     log: &CommittedLog,
     sent: &mut Option<Position>,
@@ -121,7 +127,7 @@ async fn read_page(tail: &mut LogTail) -> Vec<Followed> {
             }
             Err(error) => {
                 let (shard, slot) = (tail.log.shard, at.slot.0);
-                tracing::error!(%shard, slot, %error, "a log row cannot be read, retrying");
+                tracing::error!(%shard, slot, %error, "failed to decode a log row, retrying");
                 sleep(DAMAGE_BACKOFF).await;
                 break;
             }
@@ -130,20 +136,21 @@ async fn read_page(tail: &mut LogTail) -> Vec<Followed> {
     page
 }
 
-/// The last sealed term of a shard. Before the first one, an empty term of epoch 0.
+/// The last sealed term of a shard. If no term has been sealed yet, it is an empty term with epoch
+/// 0.
 pub(crate) struct StoredLog {
     log: CommittedLog,
-    /// This region's copy.
+    /// This region's replica of the store.
     here: Arc<dyn Store>,
     committed: watch::Sender<Slot>,
     projected: watch::Sender<Slot>,
-    /// Somebody waits for the projection of everything before it.
+    /// A reader is waiting for all slots before this one to be projected.
     wanted: watch::Receiver<Slot>,
     _publisher: Publisher,
 }
 
 impl StoredLog {
-    /// Waits until the store answers.
+    /// Opens the log, retrying until the store responds.
     pub(crate) async fn open(store: &Arc<dyn Store>, shard: ShardId) -> Self {
         let lease = read_despite_damage(|| store.lease(shard)).await;
         let source = match (shard.durability, lease.acting) {
@@ -163,8 +170,8 @@ impl StoredLog {
         &self.log
     }
 
-    /// Moves the marks of the log, and returns when a later term is sealed. Each poll has a loop of
-    /// its own: a lost region answers slowly, and must not hold up the others.
+    /// Polls the marks of the log, and returns when a later term has been sealed. Each poll runs in
+    /// its own loop, so that slow responses from an unreachable region do not delay the others.
     pub(crate) async fn poll(&self) {
         tokio::select! {
             () = self.poll_committed(&self.here, POLL_INTERVAL) => {}
@@ -180,12 +187,13 @@ impl StoredLog {
         }
     }
 
-    /// Reads it only while it is behind, and often only while somebody waits.
+    /// Polls the checkpoint while it is behind the committed mark, and more often while a reader is
+    /// waiting for it.
     async fn poll_checkpoint(&self) {
         let (mut committed, mut wanted) = (self.committed.subscribe(), self.wanted.clone());
         loop {
             let projected = self.log.projected.slot();
-            // `self` holds both senders, so neither wait fails.
+            // `self` owns both senders, so neither wait can fail.
             let _ = committed.wait_for(|committed| *committed > projected).await;
             let is_wanted = wanted.wait_for(|wanted| *wanted > projected);
             let _ = tokio::time::timeout(QUORUM_POLL_INTERVAL, is_wanted).await;
@@ -206,12 +214,12 @@ impl StoredLog {
         }
     }
 
-    /// Raises `slot` to a mark. Returns false when the mark is of a later term.
+    /// Reads a mark and advances `slot` to it. Returns `false` if the mark belongs to a later term.
     async fn raise(&self, store: &Arc<dyn Store>, mark: Mark, slot: &watch::Sender<Slot>) -> bool {
-        // The next poll makes up for a read that fails.
+        // A failed read is retried by the next poll.
         let Ok(Some(at)) = store.mark(self.log.shard, &mark).await else { return true };
         if at.epoch > self.log.epoch {
-            // Should the lease not show that term, its readers must not spin.
+            // Avoid a busy loop in case the lease does not show that term yet.
             sleep(POLL_INTERVAL / 4).await;
             return false;
         }

@@ -1,5 +1,5 @@
-//! The local mesh as a place to connect to: its edges, found again after every restart, and tokens
-//! signed with its development key.
+//! Client access to the local mesh: edge discovery that survives restarts, and tokens signed with
+//! the mesh's development key.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,29 +15,30 @@ use wire::{DeviceId, TenantId, UserId};
 
 use crate::discovery::{FindError, LocalMesh};
 
-/// Tokens that a command signs for its own connections: asked for anew before each, so they need
-/// not last.
+/// Lifetime of the tokens that a command signs for its own connections. It can be short, because
+/// each connection gets a new token.
 const OWN_TTL_S: u64 = 15 * 60;
 
-/// How often a client away from its region looks whether that is ready.
+/// Interval at which a client that is connected to another region checks whether its preferred
+/// region is ready again.
 const RETURN_INTERVAL: Duration = Duration::from_secs(5);
 
-/// One tenant of the local mesh.
+/// Access to one tenant of the local mesh.
 #[derive(Clone, Debug)]
 pub struct Access {
     dir: PathBuf,
     tenant: TenantId,
-    /// The regions of its zone, in the order of the world file.
+    /// The regions of the tenant's zone, in world file order.
     regions: Vec<String>,
     trust: Trust,
     issuer: auth::DevIssuer,
 }
 
 impl Access {
-    /// To the given tenant, or the first.
+    /// Opens access to the given tenant, or to the first tenant if `None`.
     ///
     /// # Errors
-    /// When no mesh runs there, it has no such tenant, or its keys cannot be read.
+    /// Fails if no mesh is running in `dir`, the tenant does not exist, or the keys cannot be read.
     pub fn open(dir: &Path, tenant: Option<&str>) -> anyhow::Result<Self> {
         let mesh = LocalMesh::find(dir)?;
         let tenant = mesh.tenant(tenant)?;
@@ -52,25 +53,24 @@ impl Access {
         })
     }
 
-    /// Whose conversations they are.
     pub fn tenant(&self) -> &TenantId {
         &self.tenant
     }
 
-    /// The regions in which its data may rest, at least one.
+    /// Returns the regions in which the tenant's data may be stored. Never empty.
     pub fn regions(&self) -> &[String] {
         &self.regions
     }
 
-    /// The edges: those of `first`, then those of the other regions of the zone in file order from
-    /// there, then the rest. Read from the discovery file every time: a mesh that was started again
-    /// may listen elsewhere.
+    /// Returns all edges in order of preference: those of region `first`, then those of the zone's
+    /// other regions (in file order, starting after `first`), then the rest. The discovery file is
+    /// read on every lookup, because a restarted mesh may listen on other ports.
     pub fn edges_from(&self, first: &str) -> Arc<dyn Endpoints> {
         let (dir, inside) = (self.dir.clone(), self.regions.clone());
         Arc::new(EdgesFrom { dir, inside, first: first.to_owned() })
     }
 
-    /// The edges of one region and no other.
+    /// Returns the edges of `region` only.
     pub fn edges_of(&self, region: &str) -> Arc<dyn Endpoints> {
         let (dir, region) = (self.dir.clone(), region.to_owned());
         Arc::new(move || {
@@ -81,7 +81,7 @@ impl Access {
         })
     }
 
-    /// Tokens of a user.
+    /// Returns a token source for a user.
     pub fn tokens(&self, user: &UserId, device: Option<&DeviceId>) -> Arc<dyn Tokens> {
         let (issuer, tenant, user, device) =
             (self.issuer.clone(), self.tenant.clone(), user.clone(), device.cloned());
@@ -91,7 +91,7 @@ impl Access {
         })
     }
 
-    /// For an SDK client of this user, at the edges of `region` first.
+    /// Returns SDK client options for a user, preferring the edges of `region`.
     pub fn options(
         &self,
         user: &UserId,
@@ -118,7 +118,8 @@ impl Endpoints for EdgesFrom {
         mesh.map(|mesh| in_order(&mesh, &self.inside, &self.first)).unwrap_or_default()
     }
 
-    /// When the first region was lost and is ready again, its users come back.
+    /// Resolves when the preferred region is ready again after an outage, so that its users return
+    /// to it.
     async fn better_than(&self, current: &str) -> String {
         let http = Plain::new(Arc::new(net::OsNet));
         loop {
@@ -139,7 +140,7 @@ impl Endpoints for EdgesFrom {
     }
 }
 
-/// The authority that vouches for the edges.
+/// Returns the trust anchors for the edges' TLS certificates.
 pub fn trust(mesh: &LocalMesh) -> anyhow::Result<Trust> {
     let Some(ca) = &mesh.ca else { return Ok(Trust::system()) };
     let name = ca.display();
@@ -155,19 +156,19 @@ fn in_order(mesh: &LocalMesh, inside: &[String], first: &str) -> Vec<String> {
     regions.into_iter().flat_map(|region| region.edge_urls()).collect()
 }
 
-/// The development key of the mesh.
+/// Loads the mesh's development key.
 ///
 /// # Errors
-/// When there is none, or it cannot be read.
+/// Fails if the key is missing or cannot be read.
 pub fn issuer(dir: &Path) -> anyhow::Result<auth::DevIssuer> {
-    auth::DevIssuer::load(&LocalMesh::keys(dir)).context("the development key of the mesh")
+    auth::DevIssuer::load(&LocalMesh::keys(dir))
+        .context("cannot load the development key of the mesh")
 }
 
-/// The names of the tenants: of the mesh that runs, or of the one that was last started on this
-/// folder.
+/// Returns the tenant names of the running mesh, or of the mesh that last ran in this directory.
 ///
 /// # Errors
-/// When no mesh was ever started there.
+/// Fails if no mesh was ever started in `dir`.
 pub fn tenants(dir: &Path) -> anyhow::Result<Vec<String>> {
     match LocalMesh::find(dir) {
         Ok(mesh) => Ok(mesh.tenants.into_iter().map(|tenant| tenant.name).collect()),

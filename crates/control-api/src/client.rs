@@ -1,5 +1,5 @@
-//! What the commands say to the control API of the running mesh, and to the cores of a deployment;
-//! see [`crate`] for what they answer.
+//! Clients for the control API of the local mesh and for the admin listeners of a deployment. See
+//! [`crate`] for the responses.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,13 +14,14 @@ use wire::ConversationId;
 use crate::discovery::LocalMesh;
 use crate::{ControlProblem, EndedSessions, FailoverStatus, LinkStatus, MoveStatus, RegionStatus};
 
-/// Longest that a mesh may take to drain or restore a region.
+/// Timeout for control API requests. It allows for draining or restoring a region.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Longer than a node lets an order take before it says so.
+/// Timeout for admin commands. It is longer than the node's own timeout, so that the node's error
+/// message arrives first.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The running mesh, as its operator sees it.
+/// A client for the control API of the running local mesh.
 pub struct Control {
     http: Plain,
     mesh: LocalMesh,
@@ -28,46 +29,47 @@ pub struct Control {
 }
 
 impl Control {
-    /// Finds the mesh of a data folder.
+    /// Locates the mesh that is running in a data directory.
     ///
     /// # Errors
-    /// When none runs there.
+    /// Fails if no mesh is running in `dir`.
     pub fn open(dir: &Path) -> anyhow::Result<Self> {
         let mesh = LocalMesh::find(dir)?;
         Ok(Self { http: Plain::new(Arc::new(net::OsNet)), mesh, dir: dir.display().to_string() })
     }
 
-    /// All regions, in the order of the world file.
+    /// Returns the status of all regions, in world file order.
     ///
     /// # Errors
-    /// When the mesh does not answer.
+    /// Fails if the mesh does not respond.
     pub async fn regions(&self) -> anyhow::Result<Vec<RegionStatus>> {
         self.call(Method::GET, "/v1/regions").await
     }
 
-    /// Kills, restores or drains a region, and waits until it is done.
+    /// Kills, restores or drains a region, and waits for completion.
     ///
     /// # Errors
-    /// When there is no such region, it cannot be done now, or the mesh does not answer.
+    /// Fails if the region does not exist, its state does not allow the operation, or the mesh does
+    /// not respond.
     pub async fn change_region(&self, name: &str, verb: &str) -> anyhow::Result<RegionStatus> {
         self.mesh.region(name)?;
         self.call(Method::POST, &format!("/v1/regions/{name}/{verb}")).await
     }
 
-    /// Fails a region over (`failover`, with or without consent to a loss) or back (`failback`),
-    /// and waits until it is done.
+    /// Fails a region over (`failover`, optionally accepting data loss) or back (`failback`), and
+    /// waits for completion.
     ///
     /// # Errors
-    /// As [`Control::change_region`].
+    /// Same as [`Control::change_region`].
     pub async fn fail_region(&self, name: &str, command: &str) -> anyhow::Result<FailoverStatus> {
         self.mesh.region(name)?;
         self.call(Method::POST, &format!("/v1/regions/{name}/{command}")).await
     }
 
-    /// Kills or restores one node of a region, such as `r1/core/2`, and waits until it is done.
+    /// Kills or restores one node, such as `r1/core/2`, and waits for completion.
     ///
     /// # Errors
-    /// As [`Control::change_region`].
+    /// Same as [`Control::change_region`].
     pub async fn change_node(
         &self,
         node: &wire::NodeId,
@@ -76,10 +78,10 @@ impl Control {
         self.call(Method::POST, &format!("/v1/nodes/{node}/{verb}")).await
     }
 
-    /// Ends the sessions that `query` names, at all edges that run.
+    /// Ends the sessions that match `query` on all running edges.
     ///
     /// # Errors
-    /// When a name is none, or the mesh does not answer.
+    /// Fails if the tenant or user name is invalid, or the mesh does not respond.
     pub async fn end_sessions(&self, query: &str) -> anyhow::Result<EndedSessions> {
         self.call(Method::POST, &format!("/v1/sessions/end?{query}")).await
     }
@@ -87,7 +89,7 @@ impl Control {
     /// Moves a conversation to a region, and waits until it is served there.
     ///
     /// # Errors
-    /// As [`Control::change_region`], or when there is no such conversation.
+    /// Same as [`Control::change_region`]. Also fails if the conversation does not exist.
     pub async fn move_conversation(
         &self,
         id: &ConversationId,
@@ -97,10 +99,10 @@ impl Control {
         self.call(Method::POST, &format!("/v1/conversations/{id}/move/{region}")).await
     }
 
-    /// Cuts or heals the direct way between two regions.
+    /// Cuts or heals the direct link between two regions.
     ///
     /// # Errors
-    /// As [`Control::change_region`].
+    /// Same as [`Control::change_region`].
     pub async fn change_link(&self, a: &str, b: &str, verb: &str) -> anyhow::Result<LinkStatus> {
         self.mesh.region(a)?;
         self.mesh.region(b)?;
@@ -115,7 +117,7 @@ impl Control {
         })?;
         let (status, body) = answer.map_err(|why| {
             anyhow::anyhow!(
-                "the mesh of {} does not answer ({why}): start it again with `hearth up`",
+                "the mesh in {} is not responding ({why}): restart it with `hearth up`",
                 self.dir
             )
         })?;
@@ -123,7 +125,7 @@ impl Control {
     }
 }
 
-/// A core of a deployment, where the local mesh is not meant.
+/// Command-line options that send a command to a deployed node instead of the local mesh.
 #[derive(clap::Args, Debug)]
 pub struct AdminEndpoint {
     /// Send the command to this admin endpoint of a deployment instead of the local mesh, for
@@ -136,10 +138,11 @@ pub struct AdminEndpoint {
 }
 
 impl AdminEndpoint {
-    /// Gives the core this order, and waits until it is carried out; none when no core is named.
+    /// Sends a command to the node and waits for completion. Returns `None` if `--admin` was not
+    /// given.
     ///
     /// # Errors
-    /// When it is not.
+    /// Fails if the token file cannot be read, the node does not respond, or the command fails.
     pub async fn execute<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<Option<T>> {
         let (Some(admin), Some(token_file)) = (&self.admin, &self.token_file) else {
             return Ok(None);
@@ -152,21 +155,22 @@ impl AdminEndpoint {
             http.call(Method::POST, admin, path, token.trim()),
         )
         .await;
-        let late = || format!("{admin} did not answer within {} s", COMMAND_TIMEOUT.as_secs());
+        let late = || format!("{admin} did not respond within {} s", COMMAND_TIMEOUT.as_secs());
         let (status, body) = answer
             .with_context(late)?
-            .map_err(|why| anyhow::anyhow!("{admin} does not answer: {why}"))?;
+            .map_err(|why| anyhow::anyhow!("request to {admin} failed: {why}"))?;
         answered(admin, status, &body).map(Some)
     }
 }
 
 fn answered<T: DeserializeOwned>(who: &str, status: StatusCode, body: &[u8]) -> anyhow::Result<T> {
     if status.is_success() {
-        return serde_json::from_slice(body)
-            .with_context(|| format!("{who} answered what this version of hearth does not know"));
+        return serde_json::from_slice(body).with_context(|| {
+            format!("{who} sent a response that this version of hearth cannot parse")
+        });
     }
     match serde_json::from_slice::<ControlProblem>(body) {
         Ok(problem) => anyhow::bail!("{}", problem.message),
-        Err(_) => anyhow::bail!("{who} answered with status {}", status.as_u16()),
+        Err(_) => anyhow::bail!("{who} responded with status {}", status.as_u16()),
     }
 }

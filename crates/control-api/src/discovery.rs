@@ -1,9 +1,10 @@
-//! The record by which the other commands find the mesh that `hearth up` runs on this machine.
+//! The discovery file, through which other commands locate the mesh that `hearth up` runs on this
+//! machine.
 //!
-//! `up` writes [`LocalMesh`] to `DATA/hearth.json`, readable by its user alone, when it is ready.
-//! It removes the file when it ends in order. After `kill -9` the file stays, and the next `up`
-//! replaces it. A reader reads it again whenever a connection fails: a restarted mesh listens on
-//! other ports.
+//! When the mesh is ready, `up` writes [`LocalMesh`] to `DATA/hearth.json`, readable only by its
+//! owner. A graceful shutdown removes the file. After `kill -9` the file remains, and the next `up`
+//! replaces it. Clients read it again whenever a connection fails, because a restarted mesh may
+//! listen on other ports.
 
 use std::fs;
 use std::io;
@@ -12,7 +13,7 @@ use std::path::{Path, PathBuf};
 use etcetera::BaseStrategy as _;
 use serde::{Deserialize, Serialize};
 
-/// `--data`, the same for every command that needs it.
+/// The `--data` option, shared by all commands that use the local mesh.
 #[derive(clap::Args, Clone, Debug)]
 pub struct DataDir {
     /// Data directory of the local mesh [default: hearth in the user's data directory]
@@ -25,43 +26,45 @@ impl DataDir {
         self.dir.is_some()
     }
 
-    /// The folder: as given, or the default of the platform.
+    /// Returns the given directory, or the platform's default.
     ///
     /// # Errors
-    /// When none is given and the user has no home.
+    /// Fails if no directory was given and the user has no home directory.
     pub fn path(&self) -> anyhow::Result<PathBuf> {
         if let Some(dir) = &self.dir {
             return Ok(dir.clone());
         }
         let base = etcetera::choose_base_strategy().map_err(|_| {
-            anyhow::anyhow!("no home folder is known: say where the data is, with --data DIR")
+            anyhow::anyhow!(
+                "cannot determine the home directory: specify the data directory with --data DIR"
+            )
         })?;
         Ok(base.data_dir().join("hearth"))
     }
 }
 
-/// The running mesh, as it stands in `DATA/hearth.json`.
+/// The contents of `DATA/hearth.json`, which describe the running mesh.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LocalMesh {
-    /// The process that runs it.
+    /// The process ID of `hearth up`.
     pub pid: u32,
-    /// The control API, such as `http://127.0.0.1:40123`.
+    /// The URL of the control API, such as `http://127.0.0.1:40123`.
     pub control: String,
-    /// What the control API wants as Bearer.
+    /// The bearer token for the control API.
     pub control_token: String,
-    /// In the order of the world file.
+    /// The regions, in world file order.
     pub regions: Vec<LocalRegion>,
-    /// In the order of the world file; the first is the default of the commands.
+    /// The tenants, in world file order. Commands use the first by default.
     pub tenants: Vec<LocalTenant>,
-    /// The certificate of the authority that vouches for the edges, when they speak TLS.
+    /// Path of the CA certificate that signed the edges' certificate, if they use TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<PathBuf>,
 }
 
-/// A region of the running mesh; also in the ready line.
+/// A region of the running mesh. Also part of the [`Ready`] line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalRegion {
-    /// As in the world file.
+    /// The region's name in the world file.
     pub name: String,
     /// The names of the zones that it belongs to.
     pub zones: Vec<String>,
@@ -75,16 +78,16 @@ pub struct LocalRegion {
 }
 
 impl LocalRegion {
-    /// The URLs of its edges, at least one.
+    /// Returns the URLs of the region's edges. Never empty.
     pub fn edge_urls(&self) -> Vec<String> {
         if self.edges.is_empty() { vec![self.edge.clone()] } else { self.edges.clone() }
     }
 }
 
-/// A tenant of the running mesh; also in the ready line.
+/// A tenant of the running mesh. Also part of the [`Ready`] line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalTenant {
-    /// As in the world file.
+    /// The tenant's name in the world file.
     pub name: String,
     /// The name of its residency zone.
     pub zone: String,
@@ -92,7 +95,7 @@ pub struct LocalTenant {
     pub durability: wire::Durability,
 }
 
-/// The line that `up --json` prints when everything listens.
+/// The line that `up --json` prints when the mesh is ready.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Ready {
     /// Always true.
@@ -108,52 +111,41 @@ pub struct Ready {
     pub ca: Option<PathBuf>,
 }
 
-/// Why the mesh could not be found.
+/// An error locating the local mesh.
 #[derive(Debug, thiserror::Error)]
 pub enum FindError {
-    /// No file: nothing was ever started there, or it ended in order.
+    /// The discovery file does not exist: no mesh was started there, or it shut down gracefully.
     #[error(
-        "no mesh runs on {dir}: start one with `hearth up`, or say where it is with --data DIR"
+        "no mesh is running in {dir}: start one with `hearth up`, or specify its directory \
+         with --data DIR"
     )]
     NotRunning {
-        /// Where it was looked for.
+        /// The data directory that was searched.
         dir: String,
     },
-    /// The file is there and unreadable.
+    /// The discovery file exists but cannot be read.
     #[error("{file}: {cause}")]
-    Unreadable {
-        /// Which file.
-        file: String,
-        /// Why.
-        cause: io::Error,
-    },
-    /// The file is there and is not what `up` writes.
-    #[error(
-        "{file} is not what this version of `hearth up` writes ({cause}); start the mesh again"
-    )]
-    Garbled {
-        /// Which file.
-        file: String,
-        /// Where it goes wrong.
-        cause: serde_json::Error,
-    },
+    Unreadable { file: String, cause: io::Error },
+    /// The discovery file cannot be parsed.
+    #[error("{file} is not valid for this version of `hearth up` ({cause}); restart the mesh")]
+    Garbled { file: String, cause: serde_json::Error },
 }
 
 impl LocalMesh {
-    /// The discovery file of a data folder.
+    /// Returns the path of the discovery file in a data directory.
     pub fn file(dir: &Path) -> PathBuf {
         dir.join("hearth.json")
     }
 
-    /// The folder of the development keys of a data folder.
+    /// Returns the directory of the development keys in a data directory.
     pub fn keys(dir: &Path) -> PathBuf {
         dir.join("keys")
     }
 
-    /// Reads what `up` wrote. That the file is there does not prove that the mesh still runs.
+    /// Reads the discovery file. Its existence does not prove that the mesh is still running.
     ///
     /// # Errors
-    /// When there is no such file, or it cannot be read or understood.
+    /// Fails if the file is missing, unreadable or invalid.
     pub fn find(dir: &Path) -> Result<Self, FindError> {
         let file = Self::file(dir);
         let name = || file.display().to_string();
@@ -164,19 +156,18 @@ impl LocalMesh {
         serde_json::from_str(&text).map_err(|cause| FindError::Garbled { file: name(), cause })
     }
 
-    /// Writes the file at once and whole, readable by this user alone: a reader sees the old one or
-    /// the new one.
+    /// Replaces the discovery file atomically. The new file is readable only by its owner.
     ///
     /// # Errors
-    /// When the folder cannot be written.
+    /// Fails if the directory is not writable.
     pub fn publish(&self, dir: &Path) -> io::Result<()> {
         auth::private::replace(&Self::file(dir), &serde_json::to_vec_pretty(self)?)
     }
 
-    /// Removes the file, if it is this process' own.
+    /// Removes the discovery file if this process wrote it.
     ///
     /// # Errors
-    /// When the folder cannot be written.
+    /// Fails if the directory is not writable.
     pub fn retract(&self, dir: &Path) -> io::Result<()> {
         match Self::find(dir) {
             Ok(found) if found.pid == self.pid => fs::remove_file(Self::file(dir)),
@@ -184,10 +175,10 @@ impl LocalMesh {
         }
     }
 
-    /// The tenant of that name, or the first one.
+    /// Returns the named tenant, or the first tenant if `name` is `None`.
     ///
     /// # Errors
-    /// When there is none of that name; the message lists the known ones.
+    /// Fails if the tenant does not exist. The message lists the known tenants.
     pub fn tenant(&self, name: Option<&str>) -> anyhow::Result<&LocalTenant> {
         let found = match name {
             Some(name) => self.tenants.iter().find(|tenant| tenant.name == name),
@@ -203,10 +194,10 @@ impl LocalMesh {
         })
     }
 
-    /// The region of that name.
+    /// Returns the named region.
     ///
     /// # Errors
-    /// When there is none of that name; the message lists the known ones.
+    /// Fails if the region does not exist. The message lists the known regions.
     pub fn region(&self, name: &str) -> anyhow::Result<&LocalRegion> {
         self.regions.iter().find(|region| region.name == name).ok_or_else(|| {
             let known: Vec<_> = self.regions.iter().map(|region| region.name.as_str()).collect();
@@ -215,7 +206,8 @@ impl LocalMesh {
     }
 }
 
-/// A path, or the name of a world that comes with the program.
+/// Returns the text of the world file at `path` or, if that cannot be read, of the built-in world
+/// with that name.
 pub fn world_text(path: &Path) -> anyhow::Result<String> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(text),
@@ -225,7 +217,7 @@ pub fn world_text(path: &Path) -> anyhow::Result<String> {
             shipped.map(|(_, text)| (*text).to_owned()).ok_or_else(|| {
                 let names = names.join(", ");
                 anyhow::anyhow!(
-                    "cannot read the world file {}: {error} (worlds by name: {names})",
+                    "cannot read the world file {}: {error} (built-in worlds: {names})",
                     path.display()
                 )
             })
@@ -258,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mesh_is_found_until_it_ends_and_only_by_its_user() {
+    fn the_discovery_file_is_private_and_removed_only_by_its_writer() {
         let dir = tempfile::tempdir().unwrap();
         assert!(matches!(LocalMesh::find(dir.path()), Err(FindError::NotRunning { .. })));
         mesh(1).publish(dir.path()).unwrap();
@@ -267,18 +259,18 @@ mod tests {
         let mode = fs::metadata(LocalMesh::file(dir.path())).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         mesh(1).retract(dir.path()).unwrap();
-        assert!(LocalMesh::find(dir.path()).is_ok(), "another process' file stays");
+        assert!(LocalMesh::find(dir.path()).is_ok(), "the file of another process is kept");
         mesh(2).retract(dir.path()).unwrap();
         assert!(matches!(LocalMesh::find(dir.path()), Err(FindError::NotRunning { .. })));
     }
 
     #[test]
-    fn a_file_that_is_something_else_is_told_in_one_line() {
+    fn an_invalid_discovery_file_gives_a_one_line_error() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(LocalMesh::file(dir.path()), "{}").unwrap();
         let error = LocalMesh::find(dir.path()).unwrap_err().to_string();
         assert!(
-            error.contains("hearth.json is not what this version") && !error.contains('\n'),
+            error.contains("hearth.json is not valid for this version") && !error.contains('\n'),
             "{error}"
         );
     }

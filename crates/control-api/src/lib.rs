@@ -1,19 +1,20 @@
-//! What operators ask of a mesh and what they are answered: the forms of both control planes.
+//! The request and response types of the two control planes.
 //!
-//! The local mesh serves them on loopback, with the control token of `hearth.json` as Bearer. A
-//! core of a deployment serves failover, failback and moves on its admin endpoint, with the secret
-//! of its `[admin] token_file`. All answers are JSON. [`client`] asks both.
+//! The local mesh serves its control API on loopback, with the control token from `hearth.json` as
+//! the bearer token. A deployed core serves failover, failback and moves on its admin listener,
+//! with the secret from its `[admin] token_file`. All responses are JSON. [`client`] has a client
+//! for each.
 //!
-//! | request | answer |
+//! | request | response |
 //! |---|---|
-//! | `GET /v1/regions` | 200, `[RegionStatus]`, in the order of the world file |
-//! | `POST /v1/regions/{name}/kill`, `/restore`, `/drain` | 200, the [`RegionStatus`] afterwards |
+//! | `GET /v1/regions` | 200, `[RegionStatus]`, in world file order |
+//! | `POST /v1/regions/{name}/kill`, `/restore`, `/drain` | 200, the resulting [`RegionStatus`] |
 //! | `POST /v1/regions/{name}/failover?accept_loss=BOOL`, `/failback` | 200, [`FailoverStatus`], once its shards are served |
-//! | `POST /v1/sessions/end?tenant=&user=` | 200, [`EndedSessions`], of all edges that run |
+//! | `POST /v1/sessions/end?tenant=&user=` | 200, [`EndedSessions`], summed over all running edges |
 //! | `POST /v1/conversations/{id}/move/{region}` | 200, [`MoveStatus`], once it is served there |
 //! | `POST /v1/links/{a}/{b}/cut`, `/heal` | 200, [`LinkStatus`] |
 //! | `POST /v1/export` | 200, the log of a zone: see `ExportRequest` in the `server` crate |
-//! | anything that cannot be done | 4xx or 5xx, [`ControlProblem`] |
+//! | any request that fails | 4xx or 5xx, [`ControlProblem`] |
 //!
 //! [`discovery`] locates the mesh that `hearth up` runs, and [`access`] connects SDK clients to it.
 
@@ -25,17 +26,17 @@ pub mod discovery;
 
 use serde::{Deserialize, Serialize};
 
-/// What a region is doing.
+/// The state of a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RegionState {
-    /// Everything runs.
+    /// The region is running.
     Up,
-    /// Its nodes, its sockets and its store replica are gone.
+    /// Its nodes, sockets and store replica have been stopped by a simulated crash.
     Killed,
-    /// It is handing its shards and its sessions to others.
+    /// It is handing its shards and sessions over to other regions.
     Draining,
-    /// It runs, owns nothing and takes no sessions.
+    /// It is running, but has handed over its shards and accepts no sessions.
     Drained,
 }
 
@@ -50,50 +51,49 @@ impl std::fmt::Display for RegionState {
     }
 }
 
-/// A region as the control API shows it.
+/// The status of a region.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RegionStatus {
-    /// As in the world file.
+    /// The region's name in the world file.
     pub name: String,
-    /// What it is doing.
     pub state: RegionState,
     /// The names of the zones that it belongs to.
     pub zones: Vec<String>,
-    /// Its nodes, such as `r1/core/2`; empty while it is killed.
+    /// Its running nodes. Empty while the region is killed.
     pub nodes: Vec<NodeStatus>,
-    /// The shards that its cores own now.
+    /// The shards that its cores currently own.
     pub shards: Vec<ShardStatus>,
-    /// Its copy of the store.
+    /// Its replica of the store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<ReplicaStatus>,
-    /// The names of regions to which the direct way is cut.
+    /// The names of the regions to which its direct link is cut.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut_from: Vec<String>,
 }
 
-/// A region's copy of the store.
+/// The status of a region's store replica.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReplicaStatus {
     /// `open`, `full`, `failed`, `killed` or `closed`.
     pub state: String,
-    /// What is left on its disk; none: not known.
+    /// Free space on the replica's disk, or `None` if unknown.
     pub free_bytes: Option<u64>,
-    /// Below this it takes nothing new.
+    /// New writes are rejected when the free space is below this.
     pub reserve_bytes: u64,
-    /// Why it takes nothing new, in words for people.
+    /// A human-readable reason why the replica rejects new writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
 }
 
-/// A node of a region.
+/// The status of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// Such as `r1/core/2`.
+    /// The node ID, such as `r1/core/2`.
     pub node: String,
-    /// Open sessions; for edges.
+    /// Number of open sessions. Edges only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sessions: Option<u64>,
-    /// How many other nodes it sees alive.
+    /// Number of other nodes that it considers alive.
     #[serde(default)]
     pub peers_up: usize,
 }
@@ -101,16 +101,16 @@ pub struct NodeStatus {
 /// A shard and its owner.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ShardStatus {
-    /// Such as `z1-r1-multi-region-0`.
+    /// The shard ID, such as `z1-r1-multi-region-0`.
     pub shard: String,
     /// The owner's node, such as `r1/core/2`.
     pub node: String,
-    /// The owner's term.
+    /// The epoch of the owner's term.
     pub epoch: u64,
-    /// The highest slot acknowledged; none when nothing was.
+    /// The highest acknowledged slot, or `None` if there is none yet.
     #[serde(default)]
     pub committed: Option<u64>,
-    /// Lost regions that still hold what is to be salvaged of it.
+    /// Number of forks whose stranded changes have yet to be salvaged from a lost region.
     #[serde(default)]
     pub forks: usize,
 }
@@ -118,70 +118,71 @@ pub struct ShardStatus {
 /// A link after it was cut or healed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LinkStatus {
-    /// A region's name.
+    /// The name of the region at one end.
     pub a: String,
-    /// Another's.
+    /// The name of the region at the other end.
     pub b: String,
-    /// Whether nothing passes directly between them.
+    /// Whether direct traffic between the two regions is dropped.
     pub cut: bool,
 }
 
-/// A conversation that has moved.
+/// The result of moving a conversation.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MoveStatus {
-    /// Which.
     pub conversation_id: wire::ConversationId,
-    /// Where it lives now.
+    /// The new home region.
     pub region: String,
-    /// Such as `z1-r1-multi-region-0`.
+    /// The new shard, such as `z1-r1-multi-region-0`.
     pub shard: String,
-    /// How often it has moved so far.
+    /// Number of times that the conversation has moved.
     pub moves: u64,
 }
 
-/// Sessions that were ended.
+/// The result of ending sessions.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct EndedSessions {
-    /// How many there were.
+    /// Number of sessions that were ended.
     pub sessions: usize,
 }
 
-/// A region that is failed over or back, or that is not, because something would be missing.
+/// The result of a failover or failback, or of a failover that was not performed because it could
+/// lose data.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FailoverStatus {
-    /// As in the world file.
+    /// The region's name in the world file.
     pub region: String,
-    /// The zones in which it was decided.
+    /// The zones to which the decision applies.
     pub zones: Vec<String>,
-    /// False: the region is lost, and nobody has accepted what would be missing. Nothing has
-    /// changed.
+    /// False if the region is down and the possible data loss was not accepted. Nothing has changed
+    /// in that case.
     pub decided: bool,
-    /// The region lives: every shard was handed over in order, and nothing is missing.
+    /// True if the region is up, so that every shard was handed over gracefully and no data is
+    /// missing.
     pub planned: bool,
-    /// Its single-region shards.
+    /// The region's single-region shards.
     pub shards: Vec<FailoverShard>,
 }
 
-/// A shard that changes hands.
+/// A shard affected by a failover or failback.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FailoverShard {
-    /// Such as `z1-r1-region-0`.
+    /// The shard ID, such as `z1-r1-region-0`.
     pub shard: String,
-    /// Who serves it, such as `r2/core/1`.
+    /// The core that serves the shard, such as `r2/core/1`.
     pub owner: Option<String>,
-    /// At least so many acknowledged frames are missing until the region returns.
+    /// Lower bound on the number of acknowledged frames that are missing until the region returns.
     pub missing_frames_min: u64,
-    /// What was acknowledged in the last so many milliseconds of the region may be missing, too;
-    /// none: nothing ever came over.
+    /// Writes acknowledged within this many milliseconds before the region failed may also be
+    /// missing. `None` if nothing was ever replicated.
     pub window_ms: Option<u64>,
-    /// The same as a moment: whatever is missing was ordered then or later; milliseconds since
-    /// 1970.
+    /// The start of that window, in Unix milliseconds. Every missing change was sequenced at or
+    /// after this time.
     pub since_ms: Option<u64>,
 }
 
-/// Why the control API did not do it.
+/// The body of an error response.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ControlProblem {
-    /// One clear line for people. For an unknown name it lists the known ones.
+    /// A one-line message for the operator. For an unknown name, it lists the known names.
     pub message: String,
 }

@@ -1,29 +1,32 @@
-//! What is different in a channel: a group of up to a million members who do not see each other.
+//! Rules specific to channels: groups of up to a million members who cannot see each other.
 //!
-//! A message must reach all of them. The act of one reader must not, or the work grows with the
-//! square of their number. These rules look at the change alone, so every edge decides the same,
-//! live and from history. `docs/decisions/0020-channels.md` has the whole design.
+//! A message must reach every member. An action by a single reader must not, or the work would grow
+//! quadratically with the number of members. These rules depend only on the change itself, so every
+//! edge makes the same decision for live events and for history. See
+//! `docs/internals/decisions/0020-channels.md` for the full design.
 
 use wire::UserId;
 use wire::change::{MembersChanged, Reacted};
 use wire::limits::{CHANNEL_SEGMENTS, GROUP_MEMBERS};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The segment that holds a member's rows. It is part of stored keys, and never changes.
+/// Returns the segment that stores a member's rows. The segment is part of stored keys, so this
+/// mapping must never change.
 #[must_use]
 pub fn segment_of(user: &UserId) -> u8 {
     let [byte, ..] = xxh3_64(user.as_str().as_bytes()).to_le_bytes();
     byte % CHANNEL_SEGMENTS
 }
 
-/// Whether all readers are told the new number of members. The users concerned are always told.
+/// Returns whether the new member count is sent to all readers. The affected users are always
+/// notified.
 #[must_use]
 pub fn announces_members(changed: &MembersChanged) -> bool {
     changed.member_count as usize <= GROUP_MEMBERS
 }
 
-/// Whether all readers are told of a reaction: when its count has two significant digits at most.
-/// The user who reacts is always told.
+/// Returns whether a reaction is sent to all readers, which is the case if its count has at most
+/// two significant digits. The reacting user is always notified.
 #[must_use]
 pub fn announces_reaction(reacted: &Reacted) -> bool {
     is_round(reacted.count)
@@ -39,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_million_reactions_are_a_few_hundred_events() {
+    fn a_million_reactions_produce_a_few_hundred_events() {
         assert!((0..=100).all(is_round));
         assert_eq!([101, 110, 1_010, 1_100].map(is_round), [false, true, false, true]);
         assert_eq!((1..=1_000_000).filter(|count| is_round(*count)).count(), 460);

@@ -1,34 +1,36 @@
-//! Whether a region has all of a part of a conversation. Rows reach the regions of a zone in any
-//! order, and a region that was away may lack some for long. A page that is read in one region alone
-//! shows that nothing is missing by the changes behind it, which are numbered without a gap.
+//! Checks whether a region has every row for a range of a conversation.
+//!
+//! Rows replicate to the regions of a zone in any order, and a region that was unreachable may be
+//! missing some for a long time. Changes are numbered without gaps, so a page read from a single
+//! region can be proven complete by checking the changes that follow it.
 
 use std::collections::BTreeMap;
 
 use wire::Epoch;
 use wire::change::Recorded;
 
-use crate::projection::{ChangeEntry, What};
+use crate::projection::{ChangeContent, ChangeEntry};
 use crate::shard::Starts;
 
-/// Some changes of a conversation, one after the other. A region that has all of them keeps them: no
-/// row is ever deleted.
+/// A range of consecutive changes of a conversation. Rows are never deleted, so once a region has
+/// the whole range, the range stays complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Part {
-    /// Exclusive.
+pub struct ChangeRange {
+    /// Start of the range, exclusive.
     pub after_ver: u64,
-    /// Inclusive.
+    /// End of the range, inclusive.
     pub to_ver: u64,
 }
 
-impl Part {
-    /// How many changes it has.
+impl ChangeRange {
+    /// Returns the number of changes in the range.
     #[must_use]
     pub fn count(self) -> u64 {
         self.to_ver.saturating_sub(self.after_ver)
     }
 
-    /// What is missing here of another part, before this one and behind it, and both together. None:
-    /// there would be a gap between them.
+    /// Returns the parts of `other` that lie before and after this range, and the union of both
+    /// ranges. Returns `None` if there is a gap between them.
     #[must_use]
     pub fn join(self, other: Self) -> Option<([Self; 2], Self)> {
         let touches = other.after_ver <= self.to_ver && self.after_ver <= other.to_ver;
@@ -42,18 +44,20 @@ impl Part {
     }
 }
 
-/// What the changes of a part say of its messages.
+/// The edits and deletions recorded in a range of changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Revisions {
-    /// When each message was edited or deleted last, by seq; milliseconds since 1970.
+    /// Time of each message's last edit or deletion by seq, in milliseconds since the Unix epoch.
     last_ms: BTreeMap<u64, u64>,
 }
 
 impl Revisions {
-    /// Of `count` changes, if these entries are all of them. They are dense from the first on.
+    /// Collects the revisions in a range of `count` changes. Returns `None` if `entries`, which
+    /// must be consecutive from the start of the range, does not cover the whole range.
     ///
-    /// `valid`: for single-region durability the starts of the shard, and the epoch of the last
-    /// change. Of a log that has forked, the region may still have the part that was abandoned.
+    /// For single-region durability, `valid` holds the shard's epoch starts and the epoch of the
+    /// last change. They are needed because after a fork the region may still have rows from the
+    /// abandoned branch of the log.
     #[must_use]
     pub fn of_all(
         entries: &[ChangeEntry],
@@ -69,20 +73,21 @@ impl Revisions {
         }
         let mut last_ms = BTreeMap::new();
         for entry in entries {
-            if let What::Revised(seq, change) = &entry.what {
+            if let ChangeContent::Revised(seq, change) = &entry.what {
                 last_ms.insert(*seq, change.ts_ms);
             }
         }
         Some(Self { last_ms })
     }
 
-    /// The messages that were edited or deleted, ascending.
+    /// Returns the seqs of the edited or deleted messages in ascending order.
     #[must_use]
     pub fn seqs(&self) -> Vec<u64> {
         self.last_ms.keys().copied().collect()
     }
 
-    /// Whether the rows of these messages, which are those of [`Revisions::seqs`], say so.
+    /// Returns whether `messages`, the rows for [`Revisions::seqs`], reflect all of these
+    /// revisions.
     #[must_use]
     pub fn are_in(&self, messages: &[Recorded]) -> bool {
         let revised = messages.iter().filter_map(|change| {
@@ -138,7 +143,7 @@ mod tests {
     }
 
     fn sent(at: Position, seq: u64) -> ChangeEntry {
-        ChangeEntry { at, what: What::Message(seq) }
+        ChangeEntry { at, what: ChangeContent::Message(seq) }
     }
 
     fn edited(at: Position, seq: u64, ts_ms: u64) -> ChangeEntry {
@@ -153,16 +158,16 @@ mod tests {
             detached: Vec::new(),
         };
         let change = Box::new(change(9, ts_ms, Event::Revised(revised)));
-        ChangeEntry { at, what: What::Revised(seq, change) }
+        ChangeEntry { at, what: ChangeContent::Revised(seq, change) }
     }
 
     #[test]
-    fn what_was_looked_at_is_not_looked_at_again() {
-        let part = |after_ver, to_ver| Part { after_ver, to_ver };
+    fn joining_ranges_returns_only_the_unchecked_changes() {
+        let part = |after_ver, to_ver| ChangeRange { after_ver, to_ver };
         let known = part(10, 20);
-        let looked_at = |other: Part| {
+        let looked_at = |other: ChangeRange| {
             let (missing, together) = known.join(other)?;
-            Some((missing.map(Part::count), together))
+            Some((missing.map(ChangeRange::count), together))
         };
         assert_eq!(looked_at(part(5, 22)), Some(([5, 2], part(5, 22))));
         assert_eq!(looked_at(part(12, 15)), Some(([0, 0], known)));
@@ -172,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_with_a_change_missing_is_not_there() {
+    fn a_range_with_a_missing_change_is_incomplete() {
         let entries = [sent(at(1, 0), 1), sent(at(1, 1), 2)];
         assert!(Revisions::of_all(&entries, 2, None).is_some());
         assert_eq!(Revisions::of_all(&entries, 3, None), None);
@@ -187,19 +192,25 @@ mod tests {
             let row = change(1, 1, Event::Message(message(1, revised_ms)));
             revisions.are_in(&[row])
         };
-        assert!(shown(Some(70)) && shown(Some(90)), "a newer one is as good");
+        assert!(shown(Some(70)) && shown(Some(90)), "a newer revision is also accepted");
         assert!(!shown(Some(50)) && !shown(None) && !revisions.are_in(&[]));
     }
 
     #[test]
-    fn what_a_fork_has_abandoned_proves_nothing() {
+    fn rows_abandoned_by_a_fork_do_not_prove_completeness() {
         let starts: Starts = [(Epoch(1), Slot(0)), (Epoch(2), Slot(5))].into_iter().collect();
         let valid = |entries: &[ChangeEntry], epoch| {
             Revisions::of_all(entries, entries.len(), Some((&starts, Epoch(epoch)))).is_some()
         };
         assert!(valid(&[sent(at(1, 4), 1), sent(at(2, 5), 2)], 2));
-        assert!(!valid(&[sent(at(1, 5), 1), sent(at(2, 6), 2)], 2), "the first one was lost");
-        assert!(!valid(&[sent(at(1, 3), 1), sent(at(1, 4), 2)], 2), "another stands there now");
-        assert!(!valid(&[sent(at(3, 6), 1)], 3), "of a term that these starts do not know");
+        assert!(
+            !valid(&[sent(at(1, 5), 1), sent(at(2, 6), 2)], 2),
+            "the first change was lost in the fork"
+        );
+        assert!(
+            !valid(&[sent(at(1, 3), 1), sent(at(1, 4), 2)], 2),
+            "the last change was replaced in a later epoch"
+        );
+        assert!(!valid(&[sent(at(3, 6), 1)], 3), "the epoch is not in the epoch starts");
     }
 }

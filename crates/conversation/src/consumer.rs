@@ -1,8 +1,9 @@
-//! The cursor of a feed consumer: which rows of the log it may take (R6).
+//! The cursor of a feed consumer, which decides which log rows the consumer may process (R6).
 //!
-//! A consumer reads the log from its cursor and passes the rows to [`Consumer::take`]. That accepts
-//! a row iff its slot is before the committed mark, its epoch owns the slot, and its epoch is not
-//! newer than the mark's. Delivery is at least once: the cursor is stored after the work is done.
+//! A consumer reads the log from its cursor and passes the rows to [`Consumer::take`]. A row is
+//! accepted if and only if its slot is before the committed mark, its epoch owns the slot, and its
+//! epoch is not newer than the mark's. Delivery is at least once, because the cursor is stored
+//! after the rows are processed.
 
 use wire::{Epoch, Position, Slot};
 
@@ -11,39 +12,40 @@ use crate::shard::Starts;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Consumer {
-    /// Next slot, and the epoch of the row before it.
+    /// The next slot to read, and the epoch of the preceding row.
     next: Position,
 }
 
-/// What a consumer takes of the rows passed to it.
+/// The rows accepted by [`Consumer::take`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Taken<'a> {
-    /// Rows to work on, in this order.
+pub struct ConsumedBatch<'a> {
+    /// Rows to process, in order.
     pub rows: Vec<&'a LogRow>,
-    /// Why it took no more.
-    pub then: Then,
+    /// The reason why no further rows were accepted.
+    pub then: ConsumeStatus,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Then {
-    /// Everything committed is taken.
+pub enum ConsumeStatus {
+    /// All committed rows have been consumed.
     CaughtUp,
-    /// The rows ended: read on from [`Consumer::next_slot`].
+    /// The page is exhausted. Continue reading from [`Consumer::next_slot`].
     ReadOn,
-    /// A committed row is missing among them: read again at a wider quorum.
+    /// A committed row is missing from the page. Read again with a larger quorum.
     Hole(Slot),
-    /// The mark is of an epoch that these starts do not know: read the lease again, serially.
+    /// The committed mark has an epoch that is not in the given epoch starts. Reload the lease with
+    /// a serial read.
     StaleStarts(Epoch),
 }
 
 impl Consumer {
-    /// Starts from a stored cursor, or from the beginning.
+    /// Creates a consumer that starts at a stored cursor, or at the beginning of the log.
     #[must_use]
     pub fn new(cursor: Option<Position>) -> Self {
         Self { next: cursor.unwrap_or_default() }
     }
 
-    /// The cursor to store once everything taken so far is done.
+    /// Returns the cursor to store once all rows accepted so far have been processed.
     #[must_use]
     pub fn cursor(&self) -> Position {
         self.next
@@ -54,8 +56,8 @@ impl Consumer {
         self.next.slot
     }
 
-    /// Goes back to the fork when the epoch that this cursor followed has lost its slots. Returns
-    /// whether it did.
+    /// Rewinds to the fork point if the epoch that this cursor followed has lost its slots. Returns
+    /// whether the cursor moved.
     pub fn rewind(&mut self, starts: &Starts) -> bool {
         let bound = starts.bound(self.next);
         let lost = bound < self.next.slot;
@@ -66,19 +68,23 @@ impl Consumer {
         lost
     }
 
-    /// Takes what it may of `rows`, and moves behind them. They were read from
-    /// [`Consumer::next_slot`] on, all epochs, in (slot, epoch) order. `end` says whether there are
-    /// no more.
+    /// Accepts the valid committed rows in `rows` and advances the cursor past them.
+    ///
+    /// `rows` must start at [`Consumer::next_slot`], include all epochs, and be ordered by (slot,
+    /// epoch). `end` is true if the log has no further rows.
     pub fn take<'a>(
         &mut self,
         rows: &'a [LogRow],
         end: bool,
         starts: &Starts,
         committed: Position,
-    ) -> Taken<'a> {
+    ) -> ConsumedBatch<'a> {
         let known = starts.last().map_or(Epoch(0), |(epoch, _)| epoch);
         if committed.epoch > known {
-            return Taken { rows: Vec::new(), then: Then::StaleStarts(committed.epoch) };
+            return ConsumedBatch {
+                rows: Vec::new(),
+                then: ConsumeStatus::StaleStarts(committed.epoch),
+            };
         }
         self.rewind(starts);
         let limit = starts.bound(committed);
@@ -94,13 +100,13 @@ impl Consumer {
             }
         }
         let then = if self.next.slot >= limit {
-            Then::CaughtUp
+            ConsumeStatus::CaughtUp
         } else if end || rows.last().is_some_and(|row| row.at.slot > self.next.slot) {
-            Then::Hole(self.next.slot)
+            ConsumeStatus::Hole(self.next.slot)
         } else {
-            Then::ReadOn
+            ConsumeStatus::ReadOn
         };
-        Taken { rows: taken, then }
+        ConsumedBatch { rows: taken, then }
     }
 }
 
@@ -124,28 +130,28 @@ mod tests {
         of.iter().map(|&(epoch, start)| (Epoch(epoch), Slot(start))).collect()
     }
 
-    fn places(taken: &Taken<'_>) -> Vec<(u64, u64)> {
+    fn places(taken: &ConsumedBatch<'_>) -> Vec<(u64, u64)> {
         taken.rows.iter().map(|row| (row.at.epoch.0, row.at.slot.0)).collect()
     }
 
     #[test]
-    fn nothing_at_or_past_the_committed_mark_is_taken() {
+    fn rows_at_or_past_the_committed_mark_are_not_consumed() {
         let mut consumer = Consumer::new(None);
         let rows = rows(&[(1, 0), (1, 1), (1, 2)]);
         let taken = consumer.take(&rows, true, &starts(&[(1, 0)]), at(1, 2));
-        assert_eq!((places(&taken), taken.then), (vec![(1, 0), (1, 1)], Then::CaughtUp));
+        assert_eq!((places(&taken), taken.then), (vec![(1, 0), (1, 1)], ConsumeStatus::CaughtUp));
         assert_eq!(consumer.cursor(), at(1, 2));
         let taken = consumer.take(&rows[2..], true, &starts(&[(1, 0)]), at(1, 3));
-        assert_eq!((places(&taken), taken.then), (vec![(1, 2)], Then::CaughtUp));
+        assert_eq!((places(&taken), taken.then), (vec![(1, 2)], ConsumeStatus::CaughtUp));
     }
 
     #[test]
-    fn void_rows_are_passed_over() {
+    fn void_rows_are_skipped() {
         let mut consumer = Consumer::new(None);
         let rows = rows(&[(1, 0), (1, 1), (2, 1), (1, 2), (2, 2)]);
         let taken = consumer.take(&rows, true, &starts(&[(1, 0), (2, 1)]), at(2, 3));
         assert_eq!(places(&taken), [(1, 0), (2, 1), (2, 2)]);
-        assert_eq!(taken.then, Then::CaughtUp);
+        assert_eq!(taken.then, ConsumeStatus::CaughtUp);
     }
 
     #[test]
@@ -154,22 +160,22 @@ mod tests {
         let mut consumer = Consumer::new(None);
         let gap = rows(&[(1, 0), (1, 2)]);
         let taken = consumer.take(&gap, false, &starts, at(1, 3));
-        assert_eq!((places(&taken), taken.then), (vec![(1, 0)], Then::Hole(Slot(1))));
-        assert_eq!(consumer.take(&[], true, &starts, at(1, 3)).then, Then::Hole(Slot(1)));
+        assert_eq!((places(&taken), taken.then), (vec![(1, 0)], ConsumeStatus::Hole(Slot(1))));
+        assert_eq!(consumer.take(&[], true, &starts, at(1, 3)).then, ConsumeStatus::Hole(Slot(1)));
         let page = rows(&[(1, 1)]);
-        assert_eq!(consumer.take(&page, false, &starts, at(1, 3)).then, Then::ReadOn);
+        assert_eq!(consumer.take(&page, false, &starts, at(1, 3)).then, ConsumeStatus::ReadOn);
         assert_eq!(consumer.next_slot(), Slot(2));
     }
 
     #[test]
-    fn a_mark_of_an_epoch_not_known_asks_for_the_lease() {
+    fn a_mark_from_an_unknown_epoch_requires_reloading_the_lease() {
         let mut consumer = Consumer::new(None);
         let rows = rows(&[(1, 0)]);
         let taken = consumer.take(&rows, true, &starts(&[(1, 0)]), at(2, 1));
-        assert_eq!((taken.rows.len(), taken.then), (0, Then::StaleStarts(Epoch(2))));
+        assert_eq!((taken.rows.len(), taken.then), (0, ConsumeStatus::StaleStarts(Epoch(2))));
         assert_eq!(
             consumer.take(&rows, true, &starts(&[]), Position::default()).then,
-            Then::CaughtUp
+            ConsumeStatus::CaughtUp
         );
     }
 
@@ -178,10 +184,10 @@ mod tests {
         let mut consumer = Consumer::new(Some(at(2, 9)));
         let forked = starts(&[(1, 0), (2, 3), (3, 5)]);
         let old_mark = rows(&[(3, 5)]);
-        // The old mark says up to 9, but in a term that was cut off at 5. It commits nothing of
-        // epoch 3.
+        // The old mark is at slot 9, but its term was truncated at slot 5. It does not commit any
+        // row of epoch 3.
         let taken = consumer.take(&old_mark, true, &forked, at(2, 9));
-        assert_eq!((taken.rows.len(), taken.then), (0, Then::CaughtUp));
+        assert_eq!((taken.rows.len(), taken.then), (0, ConsumeStatus::CaughtUp));
         assert_eq!(consumer.cursor(), at(2, 5));
         let taken = consumer.take(&old_mark, true, &forked, at(3, 6));
         assert_eq!(places(&taken), [(3, 5)]);

@@ -1,5 +1,7 @@
-//! What an earlier send with the same `client_msg_id` became. Each conversation remembers 30 days:
-//! the latest part in memory, all of it in the store's projection.
+//! Deduplication of sends by `client_msg_id`.
+//!
+//! Each conversation keeps the results of its sends for 30 days. The most recent are cached in
+//! memory, and all of them are in the store's projection.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
@@ -12,39 +14,43 @@ use wire::{ClientMsgId, Epoch, Position, UserId};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Seen {
+pub struct DedupeEntry {
     pub seq: u64,
-    /// The epoch of the message, as clients see it.
+    /// The client-visible epoch of the message.
     pub epoch: Epoch,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub ts_ms: u64,
-    /// A hash of everything that the sender said ([`fingerprint`]).
+    /// Hash of all content supplied by the sender ([`fingerprint`]).
     pub fingerprint: u64,
-    /// Place in the log. A hit from the store counts only if [`crate::shard::Starts::owns`] this
-    /// place: the row may be a trace of a message that was lost with its region.
+    /// Position in the log. An entry read from the store is valid only if
+    /// [`crate::shard::Starts::owns`] this position, because the row may belong to a message that
+    /// was lost with its region.
     pub at: Position,
-    /// Number of the change; 0 where an older version did not write it down.
+    /// The `ver` of the change, or 0 if the entry was written by an older version that did not
+    /// record it.
     #[serde(default)]
     pub ver: u64,
 }
 
-impl Seen {
-    /// Whether it is still remembered.
+impl DedupeEntry {
+    /// Returns whether the entry is still within the deduplication window.
     #[must_use]
     pub fn counts(&self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.ts_ms) <= DEDUPE_MS
     }
 }
 
-/// The same for the same content, on every machine and in every version, because it is stored. It
-/// is neither a secret nor a signature: a sender who makes two of their own messages collide harms
-/// only themself. It covers the kind of the body: take it before a body is sealed.
+/// Hashes the content of a draft.
+///
+/// Fingerprints are stored, so the result must be identical on every machine and in every version.
+/// The hash is not cryptographic: a sender who makes two of their own messages collide affects
+/// nobody else. It includes the kind of the body, so compute it before the body is sealed.
 #[must_use]
 pub fn fingerprint(draft: &Draft) -> u64 {
     let Draft { client_msg_id: _, body, reply_to, thread, mentions, meta, attachments, unknown } =
         draft;
-    // Each part is hashed on top of the parts before it, so that no two lists of parts share an
-    // input.
+    // Each part's hash is seeded with the hash of the preceding parts, so different lists of parts
+    // never produce the same input.
     let on = |hash: u64, part: &[u8]| xxh3_64_with_seed(part, hash);
     let seq = |hash: u64, seq: Option<u64>| on(hash, &seq.map_or([0; 8], u64::to_le_bytes));
     let (kind, parts) = body.parts();
@@ -52,7 +58,7 @@ pub fn fingerprint(draft: &Draft) -> u64 {
     hash = seq(hash, *reply_to);
     hash = seq(hash, *thread);
     hash = on(hash, meta.as_deref().unwrap_or_default().as_bytes());
-    // The sender writes only the ids.
+    // The sender supplies only the media ids.
     for attachment in attachments {
         hash = on(hash.rotate_left(1), attachment.media_id.as_bytes());
     }
@@ -62,7 +68,7 @@ pub fn fingerprint(draft: &Draft) -> u64 {
     mentions.iter().fold(hash, |hash, user| on(hash, user.as_str().as_bytes()))
 }
 
-/// As [`fingerprint`], of a message that may have been edited since it was sent.
+/// Returns the [`fingerprint`] of a message as originally sent, even if it has been edited since.
 #[must_use]
 pub fn fingerprint_of_message(message: &Message) -> u64 {
     match &message.revision {
@@ -71,7 +77,7 @@ pub fn fingerprint_of_message(message: &Message) -> u64 {
     }
 }
 
-/// As [`fingerprint`], of a change of the message `seq`.
+/// Like [`fingerprint`], but for an amendment to message `seq`.
 #[must_use]
 pub fn fingerprint_of_amendment(seq: u64, amendment: &Amendment) -> u64 {
     let (kind, content) = match amendment {
@@ -84,65 +90,71 @@ pub fn fingerprint_of_amendment(seq: u64, amendment: &Amendment) -> u64 {
     xxh3_64_with_seed(&[seq, kind].concat(), content)
 }
 
-/// Sends remembered in memory, for each conversation.
+/// Number of recent sends per conversation whose results are cached in memory.
 pub const DEDUPE_RECENT: usize = 512;
-/// Sends of which memory knows, for each conversation, at least that they happened: 8 bytes each
-/// and their table. Full: it keeps the recent ones, and the senders are preloaded again.
+/// Maximum number of send hashes kept per conversation (8 bytes each, plus table overhead). When
+/// the set is full, only the recent sends are kept and senders must be preloaded again.
 pub const DEDUPE_KNOWN: usize = 65_536;
-/// Sends of one sender that are preloaded. The store is asked about each send of one who has more.
+/// Maximum number of sends preloaded per sender. For a sender with more, every send requires a
+/// store lookup.
 pub const PRELOAD_SENDS: usize = 4_096;
-/// The same of all senders; each sender counts as one more. So a preload alone never fills the memory.
+/// Maximum number of sends preloaded across all senders, where each sender counts as one extra.
+/// This ensures that preloading alone never fills the set of hashes.
 const PRELOADED_MAX: usize = DEDUPE_KNOWN / 2;
 
-/// The part of the memory that is at hand: what the latest sends became, and hashes of earlier ones.
-/// Where the hashes of a sender are complete, a send that is not among them is surely new. Then the
-/// store is not asked. A collision of hashes costs one such question and nothing else.
+/// The in-memory deduplication cache: the results of the most recent sends, and hashes of earlier
+/// ones.
+///
+/// If the hashes for a sender are complete, a send that is not among them is certainly new and
+/// needs no store lookup. A hash collision costs only one extra lookup.
 #[derive(Clone, Debug)]
 pub struct Dedupe {
-    /// By hash. The names beside it tell a collision from a match.
-    recent: HashMap<u64, (UserId, ClientMsgId, Seen), AsIs>,
+    /// Recent sends by key hash. The sender and id are stored to distinguish a collision from a
+    /// match.
+    recent: HashMap<u64, (UserId, ClientMsgId, DedupeEntry), IdentityHash>,
     order: VecDeque<u64>,
-    /// Always includes the recent ones.
-    known: HashSet<u64, AsIs>,
-    /// None while `known` is complete for everybody.
+    /// Key hashes of known sends. Always includes those in `recent`.
+    known: HashSet<u64, IdentityHash>,
+    /// `None` while `known` is complete for all senders.
     preloaded: Option<Preloaded>,
 }
 
 /// The senders whose earlier sends were read from the store.
 #[derive(Clone, Debug, Default)]
 struct Preloaded {
-    /// Whether all sends of that sender are known.
+    /// For each sender, whether all of their sends are in `known`.
     senders: BTreeMap<UserId, bool>,
-    /// Up to [`PRELOADED_MAX`].
+    /// Number of preloaded entries, up to [`PRELOADED_MAX`].
     count: usize,
-    /// How often `known` was full.
+    /// Number of times `known` has overflowed.
     generation: u64,
 }
 
-/// Permission to read the `client_msg_id`s of a sender from the store.
+/// A request to read a sender's `client_msg_id`s from the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Preload {
     pub sender: UserId,
-    /// More are of no use.
+    /// Maximum number of ids to read.
     pub limit: usize,
     generation: u64,
 }
 
 impl Dedupe {
-    /// The memory of a conversation in which nothing was ever sent.
+    /// Creates the cache for a conversation that has no sends yet.
     #[must_use]
     pub fn complete() -> Self {
         let (recent, known) = (HashMap::default(), HashSet::default());
         Self { recent, order: VecDeque::new(), known, preloaded: None }
     }
 
-    /// The memory of a conversation with a past that only the store remembers.
+    /// Creates the cache for a conversation whose earlier sends are only in the store.
     #[must_use]
     pub fn partial() -> Self {
         Self { preloaded: Some(Preloaded::default()), ..Self::complete() }
     }
 
-    /// Whether nothing was ever sent under this name, so that the store need not be asked.
+    /// Returns whether this sender has certainly never used this id, so that no store lookup is
+    /// needed.
     #[must_use]
     pub fn is_surely_new(&self, sender: &UserId, client_msg_id: &ClientMsgId) -> bool {
         let is_complete = |preloaded: &Preloaded| preloaded.senders.get(sender) == Some(&true);
@@ -150,8 +162,9 @@ impl Dedupe {
             && !self.known.contains(&key_hash(sender, client_msg_id))
     }
 
-    /// What to read, so that the store need not be asked about this sender again. Call it only
-    /// while every send that the store lacks is among the [`DEDUPE_RECENT`] last.
+    /// Returns the read that would make further store lookups for this sender unnecessary, if any.
+    /// Call this only while every send missing from the store is among the last [`DEDUPE_RECENT`]
+    /// sends.
     #[must_use]
     pub fn wants_preload(&self, sender: &UserId) -> Option<Preload> {
         let Preloaded { senders, count, generation } = self.preloaded.as_ref()?;
@@ -160,9 +173,10 @@ impl Dedupe {
         (limit > 0 && !senders.contains_key(sender)).then(preload)
     }
 
-    /// Takes what the store has answered; none if the sender has more than the limit.
+    /// Records the result of a preload. `sent` is `None` if the sender has more sends than the
+    /// limit.
     pub fn preload(&mut self, asked: Preload, sent: Option<&[ClientMsgId]>) {
-        // Sends that were made during the read may be forgotten by now.
+        // If the generation changed, sends made during the read may have been evicted.
         let Some(preloaded) =
             self.preloaded.as_mut().filter(|it| it.generation == asked.generation)
         else {
@@ -174,12 +188,12 @@ impl Dedupe {
         preloaded.senders.insert(asked.sender, sent.is_some());
     }
 
-    /// An upper estimate of what it takes in memory, bytes.
+    /// Returns an upper estimate of the memory used, in bytes.
     #[must_use]
     pub fn estimated_bytes(&self) -> usize {
-        // Names that are too long to stand inline.
+        // Heap space for ids that are too long to be stored inline.
         const NAMES_BYTES: usize = 96;
-        let recent = size_of::<(u64, (UserId, ClientMsgId, Seen))>() + 1;
+        let recent = size_of::<(u64, (UserId, ClientMsgId, DedupeEntry))>() + 1;
         let senders = self.preloaded.as_ref().map_or(0, |preloaded| preloaded.senders.len());
         self.recent.capacity() * recent
             + self.recent.len() * NAMES_BYTES
@@ -188,16 +202,17 @@ impl Dedupe {
             + senders * (2 * size_of::<(UserId, bool)>() + NAMES_BYTES)
     }
 
-    /// What this send became, as far as it is at hand.
+    /// Returns the result of this send if it is cached.
     #[must_use]
-    pub fn find(&self, sender: &UserId, client_msg_id: &ClientMsgId) -> Option<&Seen> {
+    pub fn find(&self, sender: &UserId, client_msg_id: &ClientMsgId) -> Option<&DedupeEntry> {
         let (by, id, seen) = self.recent.get(&key_hash(sender, client_msg_id))?;
         (by == sender && id == client_msg_id).then_some(seen)
     }
 
-    /// Remembers a send, in place of an earlier one under this name, and forgets the oldest over
-    /// the bound. Of two names with one hash the newer is at hand; the store answers for the older.
-    pub fn remember(&mut self, sender: &UserId, client_msg_id: &ClientMsgId, seen: Seen) {
+    /// Caches a send, replacing any earlier one with the same key, and evicts the oldest entry if
+    /// the cache is full. If two keys have the same hash, the newer is cached and the older must be
+    /// looked up in the store.
+    pub fn remember(&mut self, sender: &UserId, client_msg_id: &ClientMsgId, seen: DedupeEntry) {
         let hash = key_hash(sender, client_msg_id);
         if self.known.len() >= DEDUPE_KNOWN {
             self.known = self.order.iter().copied().collect();
@@ -205,7 +220,7 @@ impl Dedupe {
             self.preloaded = Some(Preloaded { generation, ..Preloaded::default() });
         }
         self.known.insert(hash);
-        // Clones of ids copy inline text or count a reference up; they do not allocate.
+        // Cloning an id copies inline text or increments a reference count. It does not allocate.
         if self.recent.insert(hash, (sender.clone(), client_msg_id.clone(), seen)).is_some() {
             return;
         }
@@ -218,8 +233,8 @@ impl Dedupe {
     }
 }
 
-/// A hasher for keys that are hashes already.
-type AsIs = BuildHasherDefault<Hashed>;
+/// A pass-through hasher for keys that are already hashes.
+type IdentityHash = BuildHasherDefault<Hashed>;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Hashed(u64);
@@ -239,7 +254,7 @@ impl Hasher for Hashed {
 }
 
 fn key_hash(sender: &UserId, client_msg_id: &ClientMsgId) -> u64 {
-    // The sender's hash seeds the other, so that no two pairs share an input.
+    // The sender's hash seeds the id's hash, so different pairs never produce the same input.
     xxh3_64_with_seed(client_msg_id.as_str().as_bytes(), xxh3_64(sender.as_str().as_bytes()))
 }
 
@@ -250,8 +265,15 @@ mod tests {
 
     use super::*;
 
-    fn seen(seq: u64) -> Seen {
-        Seen { seq, epoch: Epoch(1), ts_ms: 1_000, fingerprint: 7, at: Position::default(), ver: 2 }
+    fn seen(seq: u64) -> DedupeEntry {
+        DedupeEntry {
+            seq,
+            epoch: Epoch(1),
+            ts_ms: 1_000,
+            fingerprint: 7,
+            at: Position::default(),
+            ver: 2,
+        }
     }
 
     fn name(n: usize) -> (UserId, ClientMsgId) {
@@ -259,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn what_memory_forgot_is_not_taken_for_new() {
+    fn an_evicted_send_is_not_treated_as_new() {
         let mut dedupe = Dedupe::complete();
         for n in 0..DEDUPE_RECENT + 10 {
             let (sender, id) = name(n);
@@ -267,14 +289,14 @@ mod tests {
             dedupe.remember(&sender, &id, seen(n as u64 + 1));
         }
         let (sender, id) = name(3);
-        assert_eq!(dedupe.find(&sender, &id), None, "over the bound");
-        assert!(!dedupe.is_surely_new(&sender, &id), "but known to have been");
+        assert_eq!(dedupe.find(&sender, &id), None, "the entry was evicted");
+        assert!(!dedupe.is_surely_new(&sender, &id), "its hash is still known");
         let (sender, id) = name(DEDUPE_RECENT);
         assert_eq!(dedupe.find(&sender, &id).map(|seen| seen.seq), Some(DEDUPE_RECENT as u64 + 1));
     }
 
     #[test]
-    fn memory_with_a_past_or_too_full_takes_nothing_for_new() {
+    fn a_partial_or_overflowed_cache_treats_no_send_as_new() {
         let (sender, id) = name(999_999);
         assert!(!Dedupe::partial().is_surely_new(&sender, &id));
         let mut dedupe = Dedupe::complete();
@@ -287,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_preloaded_sender_is_known_with_what_they_sent_before_and_during_the_read() {
+    fn a_preload_covers_sends_made_before_and_during_the_read() {
         let mut dedupe = Dedupe::partial();
         let ((ann, before), (_, during), (_, new)) = (name(0), name(3), name(6));
         let asked = dedupe.wants_preload(&ann).unwrap();
@@ -298,12 +320,12 @@ mod tests {
         let (bob, id) = name(1);
         assert!(!dedupe.is_surely_new(&bob, &id), "another sender");
         dedupe.preload(dedupe.wants_preload(&bob).unwrap(), None);
-        assert!(!dedupe.is_surely_new(&bob, &id), "one who has sent too much");
+        assert!(!dedupe.is_surely_new(&bob, &id), "the sender exceeds the preload limit");
         assert_eq!((dedupe.wants_preload(&ann), dedupe.wants_preload(&bob)), (None, None));
     }
 
     #[test]
-    fn a_preload_that_began_before_memory_was_full_counts_for_nothing() {
+    fn a_preload_started_before_an_overflow_is_ignored() {
         let mut dedupe = Dedupe::partial();
         let (ann, first) = name(0);
         let stale = dedupe.wants_preload(&ann).unwrap();
@@ -315,11 +337,11 @@ mod tests {
         assert!(!dedupe.is_surely_new(&ann, &first));
         dedupe.preload(dedupe.wants_preload(&ann).unwrap(), Some(&[]));
         let (_, unprojected) = name(DEDUPE_KNOWN - 1);
-        assert!(!dedupe.is_surely_new(&ann, &unprojected), "the recent ones stay known");
+        assert!(!dedupe.is_surely_new(&ann, &unprojected), "recent sends are still known");
     }
 
     #[test]
-    fn preloads_are_bounded_in_sum() {
+    fn the_total_size_of_preloads_is_bounded() {
         let mut dedupe = Dedupe::partial();
         let senders = (0..).map(|n| UserId::new(format!("u{n}")).unwrap());
         for sender in senders {
@@ -331,10 +353,10 @@ mod tests {
     }
 
     #[test]
-    fn thirty_days_are_remembered_and_no_more() {
+    fn entries_expire_after_thirty_days() {
         assert!(seen(1).counts(1_000 + DEDUPE_MS));
         assert!(!seen(1).counts(1_001 + DEDUPE_MS));
-        assert!(seen(1).counts(0), "a clock that stepped back forgets nothing");
+        assert!(seen(1).counts(0), "a backward clock step does not expire entries");
     }
 
     fn opaque(scheme: &str, content: &'static str) -> Body {
@@ -342,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fingerprint_tells_every_field_apart() {
+    fn a_fingerprint_depends_on_every_field() {
         let draft = Draft::text(ClientMsgId::new("x").unwrap(), "ab");
         let draft = Draft { reply_to: Some(1), ..draft };
         let others = [
@@ -361,7 +383,7 @@ mod tests {
         for other in &others {
             assert_ne!(fingerprint(&draft), fingerprint(other), "{other:?}");
         }
-        // Stored, so it must not change with a version of the hash.
+        // Fingerprints are stored, so this value must not change when the hash library is upgraded.
         assert_eq!(fingerprint(&draft), 0x63f0_8fb2_c523_736f);
     }
 }

@@ -1,18 +1,18 @@
-//! What each subscriber at an edge gets of a conversation, and when.
+//! Decides which changes of a conversation each subscriber at an edge receives, and when.
 //!
-//! An edge feeds these rules with what the owners of shards send and with what its sessions ask.
-//! From the [`edge_cursor`](crate::edge_cursor), which puts the changes in order; to the outboxes
-//! of the sessions. The rules never see a socket, a session or a clock: a subscriber is an id and a
-//! user, and whatever remains to be done comes back as [`Effect`]s.
+//! The inputs are the changes sent by shard owners, ordered by the
+//! [`edge_cursor`](crate::edge_cursor), and the requests of the edge's sessions. The output goes to
+//! the sessions' outboxes. These rules use no sockets, sessions or clocks: a subscriber is an id
+//! and a user, and any work for the driver is returned as [`Effect`]s.
 //!
-//! | module | what it decides |
+//! | module | responsibility |
 //! |---|---|
-//! | [`watched`] | one conversation: which subscriber gets which change |
-//! | [`progress`] | how far a backfill has come, across a fork |
-//! | [`settling`] | when live events may reach a client that has just connected |
-//! | [`cursor`] | where a client stands that has no session between two requests |
+//! | [`watched`] | which subscriber of a conversation receives which change |
+//! | [`progress`] | the progress of a backfill, including across a fork |
+//! | [`settling`] | when live events may be sent to a newly connected client |
+//! | [`cursor`] | the position of a client that has no session between requests |
 
-#![allow(missing_docs, reason = "only `edge` reads this")]
+#![allow(missing_docs, reason = "used only by `edge`")]
 
 pub mod cursor;
 pub mod progress;
@@ -30,39 +30,40 @@ use wire::{Epoch, UserId};
 
 pub use progress::Progress;
 pub use settling::Settling;
-pub use watched::{Question, Watched};
+pub use watched::{WatchRequest, Watched};
 
-/// Names a subscriber, at one edge.
+/// Identifies a subscriber within one edge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SubscriberId(pub u64);
 
-/// A subscriber, with whatever the driver keeps beside its id.
+/// A subscriber, including any state that the driver attaches to it.
 pub trait Subscriber: Clone {
     fn id(&self) -> SubscriberId;
 
     fn user(&self) -> &UserId;
 
-    /// Whether it is gone and gets nothing more.
+    /// Returns whether the subscriber has ended and receives no more events.
     fn has_ended(&self) -> bool;
 
-    /// The owner has answered for it: it is subscribed now, or refused.
+    /// Called when the shard owner has responded and the subscription is accepted or rejected.
     fn answered(&mut self) {}
 }
 
-/// A change, as far as its delivery depends on it.
+/// The properties of a change that affect its delivery.
 pub trait Delivered {
     fn ver(&self) -> u64;
 
     fn epoch(&self) -> Epoch;
 
-    /// The last message before it, and at it. None where the change does not say.
+    /// Returns the seq of the last message before and after this change, or `None` if the change
+    /// does not include them.
     fn seqs(&self) -> Option<Seqs>;
 
-    /// Whether the user is no longer a member after it.
+    /// Returns whether this change removes `user` from the conversation.
     fn removes(&self, user: &UserId) -> bool;
 }
 
-/// The last message before a change, and at it.
+/// The seq of the conversation's last message before and after a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seqs {
     pub before: u64,
@@ -86,7 +87,7 @@ impl Delivered for Change {
             }
             Event::MembersChanged(changed) => same(changed.head_seq),
             Event::Created(_) => same(0),
-            // They do not say.
+            // These events do not include the head seq.
             Event::Revised(_)
             | Event::Reacted(_)
             | Event::SettingsChanged(_)
@@ -112,73 +113,75 @@ impl Delivered for Change {
     }
 }
 
-/// A place in a conversation: a change, and the last message at that change.
+/// A position in a conversation: the `ver` of a change and the seq of the last message as of that
+/// change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Place {
+pub struct ChangePosition {
     pub ver: u64,
     pub seq: u64,
 }
 
-/// From where on a subscriber wants events.
+/// The point from which a subscriber receives events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StartAt {
-    /// From now on, but nothing before the change that made its user a member.
+    /// From now on, but not before the change that made the user a member.
     Now { at_ver: u64 },
-    /// After this change.
+    /// After the change with this `ver`.
     After(u64),
 }
 
-/// What became of the wish to take a subscriber off the live events.
+/// The result of a request to pause live delivery to a subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pause {
-    /// It is off, and has everything up to here.
-    At(Place),
-    /// It was off already.
+    /// The subscriber is paused and has received everything up to this position.
+    At(ChangePosition),
+    /// The subscriber was already paused.
     Already,
-    /// It cannot be told yet what it has. It goes off, with an [`Effect::Backfill`], before its
-    /// first event.
+    /// The subscriber's position is not known yet. It will be paused, with an [`Effect::Backfill`],
+    /// before its first event.
     Pending,
 }
 
-/// What became of the wish to be live again.
+/// The result of a request to resume live delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejoined {
-    /// It is live. All changes up to this place are queued for it.
-    Live { head: Place },
-    /// More is missing than is at hand or fits. The backfill goes on.
+    /// The subscriber is live again. All changes up to `head` are queued for it.
+    Live { head: ChangePosition },
+    /// The missing changes are not all buffered, or do not fit in the outbox. The backfill
+    /// continues.
     Missing,
-    /// It is not subscribed any more.
+    /// The subscriber is no longer subscribed.
     Gone,
 }
 
-/// Where events go. It answers at once whether there is room.
+/// The subscribers' outboxes. Pushing an event never blocks, and reports whether there was room.
 pub trait Outboxes<S, E> {
     fn push(&mut self, to: &S, event: &E) -> Pushed;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pushed {
-    /// Queued, or nothing that this subscriber is told.
+    /// The event was queued, or is not meant for this subscriber.
     Queued,
-    /// No room: nothing was queued.
+    /// The outbox is full and nothing was queued.
     Full,
 }
 
-/// What the driver does after a rule has run.
+/// An action that the driver must perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<S> {
-    /// The subscriber is off the live events. Bring it the changes after this place, then let it
-    /// rejoin.
+    /// The subscriber is paused. Send it the changes after `have`, then let it rejoin.
     Backfill {
         to: S,
-        have: Place,
-        /// It is off because its outbox was full: the last message that it is not getting live.
+        have: ChangePosition,
+        /// If the subscriber was paused because its outbox was full, the seq of the last message
+        /// that it does not receive live.
         overflow: Option<u64>,
     },
-    /// The subscriber gets no more of this conversation.
+    /// The subscriber receives no more events from this conversation.
     Detached(S),
-    /// Ask the owner for the changes after this `ver`, which are missing.
+    /// Request the missing changes after this `ver` from the shard owner.
     Hole { after_ver: u64 },
-    /// What was delivered behind this `ver` was lost with a region.
+    /// The changes delivered after this `ver` were lost with a region.
     Forked { after_ver: u64 },
 }

@@ -1,7 +1,8 @@
-//! The people of a tenant whose names or ids begin with one letter, and by what they are found.
+//! The user directory: a prefix index over the users of a tenant whose name or id starts with a
+//! given letter.
 //!
-//! Each letter has a conversation of its own, in which nobody is. Users' own streams tell it what
-//! their users are called. Notes are ordered by [`StreamPosition`], as those of [blocks](crate::people) are.
+//! Each letter has its own conversation, which has no members. User streams send it a note when a
+//! display name changes. Notes are ordered by [`StreamPosition`], like those for [blocks](crate::people).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -11,30 +12,30 @@ use wire::UserId;
 use wire::change::{Listed, StreamPosition};
 use wire::person::fold_case;
 
-/// See the module.
+/// The directory index for one letter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeopleIndex {
-    /// What each is called, and since when. One who is not found here any more stays, so that an older
-    /// note changes nothing.
+    /// Each user's display name and when it was set. Users who are no longer listed under this
+    /// letter are kept, so that an older note is ignored.
     people: BTreeMap<UserId, (SmolStr, StreamPosition)>,
-    /// By the folded names and ids that begin with the letter.
+    /// Users by their case-folded names and ids that start with the letter.
     found_by: BTreeMap<SmolStr, BTreeSet<UserId>>,
 }
 
-/// What a user is found by under a letter.
+/// Returns a user's search terms that start with `letter`.
 fn terms(letter: char, user: &UserId, name: &str) -> impl Iterator<Item = SmolStr> {
     let all = [fold_case(user.as_str()), fold_case(name)];
     all.into_iter().filter(move |term| term.starts_with(letter))
 }
 
-/// The letters under which a user with these names is listed, each once.
+/// Returns the distinct letters under which a user with these names is listed.
 #[must_use]
 pub fn letters<'a>(names: impl IntoIterator<Item = &'a str>) -> BTreeSet<char> {
     names.into_iter().filter_map(|name| fold_case(name).chars().next()).collect()
 }
 
 impl PeopleIndex {
-    /// As it was projected.
+    /// Builds the index from its projected rows.
     pub(crate) fn load<'a>(listed: impl Iterator<Item = &'a Listed>) -> Self {
         let mut directory = Self::default();
         listed.for_each(|listed| directory.list(listed));
@@ -61,12 +62,13 @@ impl PeopleIndex {
         self.people.get(user).map(|(_, since)| *since)
     }
 
-    /// How many there are, those included who are not found here any more.
+    /// Returns the number of users, including those no longer listed under this letter.
     pub(crate) fn len(&self) -> usize {
         self.people.len()
     }
 
-    /// At most `limit` people whose name or id begins so, each once, in the order of that.
+    /// Returns up to `limit` distinct users whose name or id starts with `begins`, ordered by the
+    /// matching term.
     #[must_use]
     pub fn find(&self, begins: &str, limit: usize) -> Vec<UserId> {
         let from = (Bound::Included(begins), Bound::Unbounded);
@@ -101,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn people_are_found_by_the_beginning_of_their_name_or_id_in_any_case() {
+    fn users_are_found_by_a_case_insensitive_prefix_of_their_name_or_id() {
         let mut directory = PeopleIndex::default();
         for (id, name) in [("u1", "Ann Ström"), ("ann", "Annika"), ("anton", "Bo"), ("u2", "ARNE")]
         {
@@ -116,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_called_otherwise_is_found_by_that_alone() {
+    fn a_renamed_user_is_found_only_by_the_new_name() {
         let mut directory = PeopleIndex::default();
         directory.list(&listed("u1", "Ann", 1));
         directory.list(&listed("u1", "Alma", 2));

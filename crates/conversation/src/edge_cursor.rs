@@ -1,13 +1,15 @@
-//! What an edge delivers next of one conversation: by `ver`, dense, once (M6). It drops changes
-//! that are not newer than the last, holds those that come too early, and after a fork goes back to
-//! where the fork began.
+//! Orders the changes of one conversation at an edge, so that they are delivered by `ver`, without
+//! gaps and once each (M6).
+//!
+//! The cursor drops changes that are not newer than the last one delivered, buffers those that
+//! arrive early, and rewinds to the fork point after a fork.
 
 use std::collections::BTreeMap;
 
 use wire::Epoch;
 
-/// Changes held while a hole waits to be filled. More are dropped, and asked for again with the
-/// hole.
+/// Maximum number of changes buffered while waiting for a gap to be filled. Further changes are
+/// dropped and requested again along with the gap.
 const HELD_MAX: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -19,32 +21,35 @@ pub struct EdgeCursor<T> {
     asked: bool,
 }
 
-/// What to do with a change that arrived.
+/// The action to take for a received change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next<T> {
-    /// Deliver these, in order: the change, and those that waited for it.
+    /// Deliver these in order: the change itself, followed by the buffered changes that were
+    /// waiting for it.
     Deliver(Vec<T>),
-    /// Deliver it in place of everything delivered from its `ver` on, which was lost with a region.
+    /// Deliver the change. It replaces everything delivered from its `ver` on, which was lost with
+    /// a region.
     Forked(T),
-    /// It was delivered before.
+    /// The change was already delivered.
     Stale,
-    /// It is held. Ask for the changes after this `ver`, unless that was asked already.
+    /// The change arrived early and is buffered. Request the changes after `after_ver`, unless a
+    /// request is already pending.
     Hole {
-        /// Exclusive.
+        /// The last `ver` before the gap.
         after_ver: u64,
-        /// False while an answer is awaited.
+        /// False while a request is pending.
         ask: bool,
     },
 }
 
 impl<T> EdgeCursor<T> {
-    /// Starts after `last`, which is of this epoch, if known.
+    /// Creates a cursor positioned after change `last`, whose epoch is `epoch` if known.
     #[must_use]
     pub fn after(last: u64, epoch: Option<Epoch>) -> Self {
         Self { last, epoch, held: BTreeMap::new(), asked: false }
     }
 
-    /// The last `ver` delivered: where to watch again after a broken stream.
+    /// Returns the last `ver` delivered, from which to resume watching after a stream failure.
     #[must_use]
     pub fn last(&self) -> u64 {
         self.last
@@ -55,9 +60,10 @@ impl<T> EdgeCursor<T> {
         self.epoch
     }
 
-    /// Takes a change from the feed, or from the answer to a question. Epochs never fall as `ver`
-    /// grows. So a change at or before the last one with a newer epoch is of another history: the
-    /// one that counts.
+    /// Handles a change from the feed or from the response to a gap request.
+    ///
+    /// Epochs never decrease as `ver` grows. A change at or before the last one that has a newer
+    /// epoch therefore belongs to a different history, which is the valid one.
     pub fn offer(&mut self, ver: u64, epoch: Epoch, change: T) -> Next<T> {
         if ver <= self.last {
             if self.epoch.is_none_or(|last| epoch <= last) {
@@ -75,7 +81,7 @@ impl<T> EdgeCursor<T> {
             return Next::Hole { after_ver: self.last, ask };
         }
         (self.last, self.epoch) = (ver, Some(epoch));
-        // Epochs do not fall: what is held of an older one was lost with a region.
+        // Epochs never decrease, so buffered changes from an older epoch were lost with a region.
         self.held.retain(|_, (held, _)| *held >= epoch);
         let mut deliver = vec![change];
         while let Some((epoch, change)) = self.held.remove(&(self.last + 1)) {
@@ -89,8 +95,8 @@ impl<T> EdgeCursor<T> {
         Next::Deliver(deliver)
     }
 
-    /// The question failed, or its answer did not fill the hole. Returns what to ask next, if there
-    /// is still a hole.
+    /// Handles a gap request that failed or did not fill the gap. If a gap remains, returns the
+    /// `ver` after which to request changes next.
     pub fn retry(&mut self) -> Option<u64> {
         self.asked = !self.held.is_empty();
         self.asked.then_some(self.last)
@@ -106,7 +112,7 @@ mod tests {
     const E: Epoch = Epoch(3);
 
     #[test]
-    fn what_follows_is_delivered_and_what_was_is_dropped() {
+    fn the_next_change_is_delivered_and_duplicates_are_dropped() {
         let mut cursor = EdgeCursor::after(4, None);
         assert_eq!(cursor.offer(5, E, 'a'), Next::Deliver(vec!['a']));
         assert_eq!(cursor.offer(5, E, 'a'), Next::Stale);
@@ -115,18 +121,18 @@ mod tests {
     }
 
     #[test]
-    fn a_hole_is_asked_for_once_and_what_waited_comes_in_order() {
+    fn a_gap_is_requested_once_and_buffered_changes_are_delivered_in_order() {
         let mut cursor = EdgeCursor::after(0, None);
         assert_eq!(cursor.offer(3, E, 'c'), Next::Hole { after_ver: 0, ask: true });
         assert_eq!(cursor.offer(2, E, 'b'), Next::Hole { after_ver: 0, ask: false });
-        assert_eq!(cursor.retry(), Some(0), "the question failed");
+        assert_eq!(cursor.retry(), Some(0), "the gap request failed");
         assert_eq!(cursor.offer(1, E, 'a'), Next::Deliver(vec!['a', 'b', 'c']));
         assert_eq!(cursor.retry(), None);
         assert_eq!(cursor.offer(5, E, 'e'), Next::Hole { after_ver: 3, ask: true });
     }
 
     #[test]
-    fn what_is_held_is_bounded() {
+    fn the_buffer_of_early_changes_is_bounded() {
         let mut cursor = EdgeCursor::after(0, None);
         for ver in 2..10 * HELD_MAX as u64 {
             cursor.offer(ver, E, ver);
@@ -135,30 +141,34 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_history_takes_the_place_of_one_that_was_lost() {
+    fn a_newer_history_replaces_a_lost_one() {
         let mut cursor = EdgeCursor::after(4, Some(E));
         assert_eq!(cursor.offer(5, E, 'a'), Next::Deliver(vec!['a']));
         assert_eq!(cursor.offer(6, E, 'b'), Next::Deliver(vec!['b']));
         assert_eq!(cursor.offer(8, E, 'd'), Next::Hole { after_ver: 6, ask: true });
-        assert_eq!(cursor.offer(5, Epoch(2), 'x'), Next::Stale, "an older one does not");
+        assert_eq!(
+            cursor.offer(5, Epoch(2), 'x'),
+            Next::Stale,
+            "an older epoch does not cause a fork"
+        );
         assert_eq!(cursor.offer(5, Epoch(4), 'A'), Next::Forked('A'));
         assert_eq!((cursor.last(), cursor.epoch()), (5, Some(Epoch(4))));
         assert_eq!(cursor.offer(6, Epoch(4), 'B'), Next::Deliver(vec!['B']));
         assert_eq!(
             cursor.offer(7, Epoch(4), 'C'),
             Next::Deliver(vec!['C']),
-            "what was held is of the lost one"
+            "the buffered change belongs to the lost history"
         );
         let mut unknown = EdgeCursor::after(4, None);
         assert_eq!(
             unknown.offer(4, Epoch(9), 'x'),
             Next::Stale,
-            "an edge that does not know its epoch trusts the change"
+            "a cursor without a known epoch treats the change as a duplicate"
         );
     }
 
     #[test]
-    fn what_is_held_of_a_lost_history_does_not_follow_a_newer_one() {
+    fn buffered_changes_of_a_lost_history_are_dropped() {
         let mut cursor = EdgeCursor::after(4, Some(E));
         assert_eq!(cursor.offer(6, E, 'b'), Next::Hole { after_ver: 4, ask: true });
         assert_eq!(cursor.offer(5, Epoch(4), 'A'), Next::Deliver(vec!['A']));
@@ -167,7 +177,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn in_whatever_order_they_come_all_are_delivered_once_in_order(
+        fn changes_arriving_in_any_order_are_delivered_once_in_order(
             arrivals in Just((1..=40u64).flat_map(|ver| [ver, ver]).collect::<Vec<_>>()).prop_shuffle()
         ) {
             let mut cursor = EdgeCursor::after(0, None);

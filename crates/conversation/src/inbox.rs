@@ -1,8 +1,9 @@
-//! What a user's own stream knows of their conversations: which they are in, and when each was last
-//! active.
+//! A user's inbox, as recorded in their user stream: the conversations that they belong to, and
+//! when each was last active.
 //!
-//! A message is not written to the streams of all members. The [notes](activity) say enough that an
-//! inbox needs few heads to be in the right order ([`search`]).
+//! Messages are not copied to the user streams of all members. Occasional [activity
+//! notes](activity) carry enough information to sort an inbox by reading only a few conversation
+//! heads ([`search`]).
 
 pub mod activity;
 pub mod search;
@@ -17,53 +18,54 @@ use wire::person::ConversationSettings;
 
 use crate::projection::{ActivityRow, ConfiguredRow, InboxRow};
 
-/// What a user stream knows of a conversation.
+/// The state of one conversation in a user stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join {
-    /// The `ver`, in that conversation, of the last note that counted.
+    /// The conversation's `ver` in the last membership note that was applied.
     pub at_ver: u64,
     /// Whether the user is a member.
     pub joined: bool,
     pub name: Option<SmolStr>,
     /// First seq that counts as unread for the user.
     pub joined_seq: u64,
-    /// When the user's own stream was told, milliseconds since 1970; 0: an older version wrote it.
+    /// Time at which the user stream recorded the join, in milliseconds since the Unix epoch. 0 if
+    /// written by an older version.
     pub joined_ms: u64,
-    /// The last message that the stream was told of, as far as it is known.
-    pub last: Option<LastTold>,
+    /// The latest message known from activity notes, if any.
+    pub last: Option<NotedMessage>,
 }
 
-/// See [`Activity`].
+/// An [`Activity`] note without its conversation ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LastTold {
+pub struct NotedMessage {
     pub seq: u64,
     pub ts_ms: u64,
     pub until_ms: u64,
 }
 
-impl From<&Activity> for LastTold {
-    fn from(told: &Activity) -> Self {
-        let Activity { conversation: _, seq, ts_ms, until_ms } = *told;
+impl From<&Activity> for NotedMessage {
+    fn from(reported: &Activity) -> Self {
+        let Activity { conversation: _, seq, ts_ms, until_ms } = *reported;
         Self { seq, ts_ms, until_ms }
     }
 }
 
 impl Join {
-    /// The user is now a member.
+    /// Returns the state after the user has joined.
     #[must_use]
     pub fn joined(joined: &Joined, joined_ms: u64) -> Self {
-        let told = activity::told_on_joining(joined, joined_ms);
+        let reported = activity::note_on_joining(joined, joined_ms);
         Self {
             at_ver: joined.at_ver,
             joined: true,
             name: joined.name.clone(),
             joined_seq: joined.joined_seq,
             joined_ms,
-            last: Some((&told).into()),
+            last: Some((&reported).into()),
         }
     }
 
-    /// The user is a member no longer.
+    /// Returns the state after the user has left.
     #[must_use]
     pub fn left(left: &Left) -> Self {
         Self {
@@ -76,19 +78,19 @@ impl Join {
         }
     }
 
-    /// Whether this says more of the conversation's last message.
+    /// Returns whether the note adds information about the conversation's last message.
     #[must_use]
-    pub fn is_news(&self, told: &Activity) -> bool {
+    pub fn is_new_activity(&self, reported: &Activity) -> bool {
         self.joined
             && match self.last {
-                Some(last) if told.seq == last.seq => told.until_ms < last.until_ms,
-                Some(last) => told.seq > last.seq,
-                // A message from before the user joined may be of an earlier membership.
-                None => told.seq + 1 >= self.joined_seq,
+                Some(last) if reported.seq == last.seq => reported.until_ms < last.until_ms,
+                Some(last) => reported.seq > last.seq,
+                // A note about a message from before the join may belong to an earlier membership.
+                None => reported.seq + 1 >= self.joined_seq,
             }
     }
 
-    /// The latest time at which it may have been active.
+    /// Returns the latest time at which the conversation may have been active.
     fn latest_ms(&self) -> u64 {
         self.last.map_or(u64::MAX, |last| last.until_ms.max(self.joined_ms))
     }
@@ -97,51 +99,52 @@ impl Join {
 /// The conversations of a user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inbox {
-    /// The last note about each, those that were left included.
+    /// The state of each conversation, including those that the user has left.
     joins: BTreeMap<ConversationId, Join>,
-    /// Those that the user is in, each under the latest time at which it may have been active.
-    by_latest: BTreeSet<Key>,
-    /// What the user has ever wanted of some of them.
+    /// The user's current conversations, ordered by the latest time at which each may have been
+    /// active.
+    by_latest: BTreeSet<SortKey>,
+    /// The user's settings for every conversation that they have ever configured.
     configured: BTreeMap<ConversationId, (ConversationSettings, StreamPosition)>,
 }
 
-/// The order of an inbox, from its end.
+/// The sort key of a conversation. An inbox is listed in descending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Key {
+struct SortKey {
     is_pinned: bool,
     active_ms: u64,
     conversation: ConversationId,
 }
 
 impl Inbox {
-    /// From its projections.
+    /// Builds an inbox from its projected rows.
     #[must_use]
     pub fn load(
         rows: Vec<InboxRow>,
         activity: &[ActivityRow],
         configured: &[ConfiguredRow],
     ) -> Self {
-        let told: BTreeMap<_, _> =
+        let reported: BTreeMap<_, _> =
             activity.iter().map(|row| (row.last.conversation, &row.last)).collect();
         let configured =
             configured.iter().map(|row| (row.conversation, (row.settings, row.since))).collect();
         let mut inbox = Self { configured, ..Self::default() };
         for row in rows {
-            let last = told.get(&row.conversation).filter(|_| !row.left);
+            let last = reported.get(&row.conversation).filter(|_| !row.left);
             let join = Join {
                 at_ver: row.at_ver,
                 joined: !row.left,
                 name: row.name,
                 joined_seq: row.joined_seq,
                 joined_ms: row.joined_ms,
-                last: last.map(|told| (*told).into()),
+                last: last.map(|reported| (*reported).into()),
             };
             inbox.put(row.conversation, join);
         }
         inbox
     }
 
-    /// Takes what is now known of a conversation.
+    /// Sets the state of a conversation.
     pub fn put(&mut self, id: ConversationId, join: Join) {
         if let Some(old) = self.joins.get(&id) {
             self.by_latest.remove(&self.key(id, old.latest_ms()));
@@ -152,7 +155,7 @@ impl Inbox {
         self.joins.insert(id, join);
     }
 
-    /// Takes what the user wants of a conversation.
+    /// Sets the user's settings for a conversation.
     pub fn configure(&mut self, configured: &Configured) {
         let Configured { conversation, settings, since } = *configured;
         let join = self.joins.get(&conversation).filter(|join| join.joined).cloned();
@@ -165,39 +168,40 @@ impl Inbox {
         }
     }
 
-    /// What the user wants of a conversation.
+    /// Returns the user's settings for a conversation.
     #[must_use]
     pub fn settings(&self, id: &ConversationId) -> ConversationSettings {
         self.configured.get(id).map(|(settings, _)| *settings).unwrap_or_default()
     }
 
-    /// Where the user has last said so.
+    /// Returns the position in the user stream at which those settings were last changed.
     pub(crate) fn configured_since(&self, id: &ConversationId) -> Option<StreamPosition> {
         self.configured.get(id).map(|(_, since)| *since)
     }
 
-    /// How many conversations with settings there are.
+    /// Returns the number of conversations that have settings.
     pub(crate) fn configured_count(&self) -> usize {
         self.configured.len()
     }
 
-    /// How many conversations the user has pinned.
+    /// Returns the number of pinned conversations.
     pub(crate) fn pinned_count(&self) -> usize {
         self.by_latest.iter().rev().take_while(|key| key.is_pinned).count()
     }
 
-    fn key(&self, conversation: ConversationId, active_ms: u64) -> Key {
-        Key { is_pinned: self.settings(&conversation).pinned, active_ms, conversation }
+    fn key(&self, conversation: ConversationId, active_ms: u64) -> SortKey {
+        SortKey { is_pinned: self.settings(&conversation).pinned, active_ms, conversation }
     }
 
-    /// Takes what the stream was told of a conversation's last message.
-    pub fn note(&mut self, told: &Activity) {
-        let Some(join) = self.joins.get(&told.conversation).filter(|join| join.is_news(told))
+    /// Applies an activity note, unless it adds no information.
+    pub fn note(&mut self, reported: &Activity) {
+        let Some(join) =
+            self.joins.get(&reported.conversation).filter(|join| join.is_new_activity(reported))
         else {
             return;
         };
-        let join = Join { last: Some(told.into()), ..join.clone() };
-        self.put(told.conversation, join);
+        let join = Join { last: Some(reported.into()), ..join.clone() };
+        self.put(reported.conversation, join);
     }
 
     #[must_use]
@@ -205,19 +209,19 @@ impl Inbox {
         self.joins.get(id)
     }
 
-    /// The last note about each conversation, those that were left included.
+    /// Returns the state of each conversation, including those that the user has left.
     #[must_use]
     pub fn joins(&self) -> &BTreeMap<ConversationId, Join> {
         &self.joins
     }
 
-    /// How many conversations the user is in.
+    /// Returns the number of conversations that the user belongs to.
     #[must_use]
     pub fn count(&self) -> usize {
         self.by_latest.len()
     }
 
-    /// Those that the user is in, in the order of ids, after this one.
+    /// Returns the user's current conversations in ID order, starting after `after`.
     pub fn in_order_of_ids(
         &self,
         after: Option<&ConversationId>,

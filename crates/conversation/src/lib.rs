@@ -1,33 +1,35 @@
-//! The rules, without clock, I/O or async: `now` and every random number are passed in.
+//! The conversation and shard logic, without clocks, I/O or async: callers pass in `now` and all
+//! random numbers.
 //!
-//! Drivers (`core-region`, `edge`, the simulator, the tests) own sockets, tasks and clocks and hold
-//! no rules. Everything that keeps a message once and in one order stands here, where it can be
-//! tested alone, and where the model checker (`tests/model.rs`) runs the code that production runs.
+//! Drivers (`core-region`, `edge`, the simulator, the tests) own the sockets, tasks and clocks, and
+//! contain no protocol logic. Everything that guarantees exactly-once, ordered delivery lives here,
+//! so that it can be tested in isolation and the model checker (`tests/model/`) runs the production
+//! code.
 //!
-//! In the order of a message's life:
+//! The modules, in the order in which a message passes through them:
 //!
-//! | module | what it decides |
+//! | Module | Responsibility |
 //! |---|---|
-//! | [`sequencer`] | one conversation: is the command allowed, is it a duplicate, which `seq` and `ver` it gets |
-//! | [`inbox`] | which conversations a user is in, and which were active last |
-//! | [`roles`] | who may add, remove, promote |
-//! | [`channel`] | where a million members are kept, and what they hear of each other |
-//! | [`receipts`] | how far members have read, and who is told |
-//! | [`directory`] | who is found by which name |
-//! | [`people`] | profiles, and who is kept apart |
-//! | [`dedupe`] | what an earlier send with the same `client_msg_id` became |
-//! | [`log`] | what one slot of the shard log holds |
-//! | [`shard`] | who may write the log (lease, takeover), and when an append may be acknowledged (owner) |
-//! | [`moving`] | how a conversation goes from one shard to another |
-//! | [`projection`] | the rows that a committed frame becomes |
-//! | [`completeness`] | whether one region has all of a page |
-//! | [`consumer`] | which rows of the log a consumer may read |
-//! | [`request_queue`] | in which order the requests of one conversation are served |
-//! | [`trim`] | how far the log may be trimmed |
-//! | [`rebuild`] | the frames a consumer reads instead where the log has been trimmed |
-//! | [`edge_cursor`] | which change an edge delivers next |
-//! | [`delivery`] | which subscriber at an edge gets it, and when |
-//! | [`presence`] | who is there, and who is told |
+//! | [`sequencer`] | Authorizes and deduplicates a conversation's commands, and assigns `seq` and `ver` |
+//! | [`inbox`] | A user's conversations, ordered by recent activity |
+//! | [`roles`] | Permissions to add, remove and promote members |
+//! | [`channel`] | Storage for up to a million members, and which of their events other members receive |
+//! | [`receipts`] | Members' read positions, and the recipients of each receipt |
+//! | [`directory`] | User lookup by name |
+//! | [`people`] | Profiles and blocking |
+//! | [`dedupe`] | The outcome of an earlier send with the same `client_msg_id` |
+//! | [`log`] | The contents of one slot of the shard log |
+//! | [`shard`] | The right to write the log (lease, takeover), and when an append may be acknowledged (owner) |
+//! | [`moving`] | Moves of a conversation between shards |
+//! | [`projection`] | The rows derived from a committed frame |
+//! | [`completeness`] | Whether a region has all rows of a page |
+//! | [`consumer`] | The log rows that a consumer may read |
+//! | [`request_queue`] | The order in which a conversation's requests are served |
+//! | [`trim`] | How far the log may be trimmed |
+//! | [`rebuild`] | Reconstructs frames for a consumer whose position has been trimmed from the log |
+//! | [`edge_cursor`] | The next change that an edge delivers |
+//! | [`delivery`] | Which subscribers at an edge receive a change, and when |
+//! | [`presence`] | Users' online status and its fan-out to watchers |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

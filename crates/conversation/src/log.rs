@@ -1,8 +1,8 @@
-//! What one slot of the shard log holds: a frame, which is one group commit.
+//! The format of the shard log. Each slot holds one frame, which is one group commit.
 //!
-//! Its bytes start with a version and may end with fields of a later one, which are skipped. That
-//! they are whole is the store's promise (it checksums what it keeps); that they are a frame is
-//! checked here.
+//! An encoded frame starts with a version byte and may end with fields added by a later version,
+//! which are skipped. The store guarantees the integrity of the bytes with checksums. This module
+//! checks that they form a valid frame.
 
 use bytes::Bytes;
 use wire::change::Recorded;
@@ -12,79 +12,81 @@ use wire::{Epoch, Position, Slot};
 
 const VERSION: u8 = 2;
 
-/// A row of the log as the store keeps it. The same frame always stands at the same place, however
-/// often and by whom it is written again.
+/// A log row as stored. A given frame is always written to the same position, regardless of how
+/// often or by which node it is rewritten.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct LogRow {
-    /// Its key: the slot, and the epoch that first wrote it there.
+    /// The row's key: the slot, and the epoch that first wrote the frame there.
     pub at: Position,
-    /// [`LogFrame::to_bytes`].
+    /// The frame, encoded by [`LogFrame::to_bytes`].
     pub frame: Bytes,
 }
 
 /// One group commit of one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogFrame {
-    /// The term that wrote it.
+    /// The epoch of the term that wrote the frame.
     pub epoch: Epoch,
-    /// Where.
+    /// The frame's slot in the log.
     pub slot: Slot,
-    /// Its owner's wall clock, milliseconds since 1970, but never less than in the slot before
-    /// ([`LogFrame::ts_after`]).
+    /// The owner's wall-clock time in milliseconds since the Unix epoch, but never less than that
+    /// of the previous slot ([`LogFrame::ts_after`]).
     pub ts_ms: u64,
-    /// In the order in which they were decided.
+    /// The changes, in the order in which they were sequenced.
     pub changes: Vec<Recorded>,
-    /// Cursors that have risen. They are no changes: no `ver` counts them, and their order does not
-    /// matter.
+    /// Receipt cursors that have advanced. Receipts are not changes: they have no `ver`, and their
+    /// order does not matter.
     pub receipts: Vec<Receipt>,
 }
 
-/// Bytes that are not a frame, or not the one that should stand here.
+/// The error returned for bytes that are not a valid frame, or are the frame of a different
+/// position.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LogFrameError {
-    /// Nothing at all.
+    /// The input is empty.
     #[error("empty log frame")]
     Empty,
     /// Written by a newer major version.
     #[error("log frame of version {version}; this node reads version {VERSION}")]
     Version {
-        /// That version.
+        /// The version found in the frame.
         version: u8,
     },
-    /// Not the fields of a frame.
+    /// The frame's fields could not be decoded.
     #[error("malformed log frame")]
     Malformed,
-    /// A good frame in the wrong row.
+    /// A valid frame is stored in the wrong row.
     #[error("log row {row:?} holds the frame of {frame:?}")]
     Misplaced {
         /// The row's key.
         row: Position,
-        /// What the frame says of itself.
+        /// The position recorded in the frame.
         frame: Position,
     },
 }
 
 impl LogFrame {
-    /// The frame's place.
+    /// Returns the frame's position in the log.
     #[must_use]
     pub fn at(&self) -> Position {
         Position { epoch: self.epoch, slot: self.slot }
     }
 
-    /// What it counts for where changes are bounded: a frame of receipts alone counts as one change.
+    /// Returns the frame's weight for limits on the number of changes. A frame with only receipts
+    /// counts as one change.
     #[must_use]
     pub fn weight(&self) -> usize {
         self.changes.len().max(1)
     }
 
-    /// The time to put on a frame written `now_ms` after one with `last_ts_ms`: clocks may step
-    /// back, frames may not.
+    /// Returns the timestamp for a frame written at `now_ms` after a frame with `last_ts_ms`.
+    /// Clocks may step backwards, but frame timestamps must not.
     #[must_use]
     pub fn ts_after(last_ts_ms: u64, now_ms: u64) -> u64 {
         now_ms.max(last_ts_ms)
     }
 
-    /// The binary form.
+    /// Encodes the frame.
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
         let changes: usize = self.changes.iter().map(change_bytes).sum();
@@ -93,18 +95,18 @@ impl LogFrame {
         frame.push(VERSION);
         let fields = (self.epoch, self.slot, self.ts_ms, &self.changes);
         codec::write(&fields, &mut frame);
-        // Nothing at the end means none.
+        // An empty list of receipts is omitted.
         if !self.receipts.is_empty() {
             codec::write(&self.receipts, &mut frame);
         }
         Bytes::from(frame)
     }
 
-    /// The inverse of [`LogFrame::to_bytes`]. Each change keeps its bytes. Fields of later minor
-    /// versions at the end are skipped.
+    /// Decodes a frame encoded by [`LogFrame::to_bytes`]. Each change retains its encoded bytes.
+    /// Trailing fields from later minor versions are skipped.
     ///
     /// # Errors
-    /// When the bytes are not a frame of this version.
+    /// Fails if the bytes are not a frame of this version.
     pub fn from_bytes(bytes: &Bytes) -> Result<Self, LogFrameError> {
         type Fields<'a> = (Epoch, Slot, u64, Vec<&'a [u8]>);
         let (&version, rest) = bytes.split_first().ok_or(LogFrameError::Empty)?;
@@ -121,10 +123,10 @@ impl LogFrame {
         Ok(Self { epoch, slot, ts_ms, changes, receipts })
     }
 
-    /// The frame of a row, which must be the one that belongs there.
+    /// Decodes the frame in a row and checks that it belongs at the row's position.
     ///
     /// # Errors
-    /// When the bytes are not a frame, or the frame of another place.
+    /// Fails if the bytes are not a frame, or if the frame has a different position.
     pub fn from_row(row: &LogRow) -> Result<Self, LogFrameError> {
         let frame = Self::from_bytes(&row.frame)?;
         if frame.at() == row.at {
@@ -135,18 +137,18 @@ impl LogFrame {
     }
 }
 
-/// What a frame costs before its changes: a driver that fills frames up to a limit counts these and
-/// [`change_bytes`].
+/// Size of a frame without its changes, in bytes. A driver that fills frames up to a size limit
+/// adds this to the [`change_bytes`] of each change.
 pub const FRAME_OVERHEAD_BYTES: usize = 48;
 
-/// What a change adds to a frame at most, bytes.
+/// Returns an upper bound on the bytes that a change adds to a frame.
 #[must_use]
 pub fn change_bytes(change: &Recorded) -> usize {
     const LENGTH: usize = 4;
     LENGTH + change.bytes().len()
 }
 
-/// What a receipt adds to a frame at most, bytes.
+/// Returns an upper bound on the bytes that a receipt adds to a frame.
 #[must_use]
 pub fn receipt_bytes(receipt: &Receipt) -> usize {
     const REST: usize = 64;
@@ -191,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_survives_its_bytes() {
+    fn a_frame_round_trips_through_its_encoding() {
         let bytes = frame().to_bytes();
         assert_eq!(LogFrame::from_bytes(&bytes), Ok(frame()));
         let estimate =
@@ -211,9 +213,9 @@ mod tests {
         assert_eq!(LogFrame::from_bytes(&bytes.into()), Ok(frame));
     }
 
-    /// `HEARTH_GOLDEN=write` writes the file anew.
+    /// Set `HEARTH_GOLDEN=write` to regenerate the golden file.
     #[test]
-    fn the_bytes_of_a_frame_stay() {
+    fn the_frame_encoding_matches_the_golden_file() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/log_frame.hex");
         let hex: String =
             frame().to_bytes().iter().map(|byte| format!("{byte:02x}")).collect::<String>() + "\n";
@@ -224,10 +226,10 @@ mod tests {
     }
 
     #[test]
-    fn events_of_a_newer_node_are_read_and_passed_on() {
+    fn events_from_a_newer_node_are_decoded_and_preserved() {
         let [first, second] = &frame().changes[..] else { panic!("two changes") };
         let unknown = Event::Unknown(Unknown::new(4711, Bytes::from_static(b"of a newer node")));
-        // A known kind with a field more than this version has.
+        // A known kind of event with an extra field that this version does not know.
         let mut fields = Vec::new();
         let Event::Left(left) = &second.event else { panic!("left") };
         left.write_fields(&mut fields);
@@ -242,13 +244,13 @@ mod tests {
         };
         let read = LogFrame::from_bytes(&newer.to_bytes()).unwrap();
         assert_eq!(*read.changes[0], *newer.changes[0]);
-        assert_eq!(*read.changes[1], **second, "the field that is not known is skipped");
+        assert_eq!(*read.changes[1], **second, "the unknown field is skipped");
         assert_eq!(read.changes, newer.changes, "and its bytes are kept");
         assert_eq!(read.to_bytes(), newer.to_bytes());
     }
 
     #[test]
-    fn other_versions_and_cut_frames_are_refused() {
+    fn other_versions_and_truncated_frames_are_rejected() {
         let bytes = frame().to_bytes();
         assert_eq!(LogFrame::from_bytes(&Bytes::new()), Err(LogFrameError::Empty));
         let newer = [&[3], &bytes[1..]].concat();
@@ -263,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_in_the_wrong_row_is_refused() {
+    fn a_frame_in_the_wrong_row_is_rejected() {
         let (at, frame) = (frame().at(), frame().to_bytes());
         assert!(LogFrame::from_row(&LogRow { at, frame: frame.clone() }).is_ok());
         let row = Position { slot: Slot(301), ..at };
@@ -272,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_frames_never_falls() {
+    fn frame_timestamps_never_decrease() {
         assert_eq!((LogFrame::ts_after(10, 7), LogFrame::ts_after(10, 12)), (10, 12));
     }
 }

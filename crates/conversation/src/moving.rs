@@ -1,26 +1,26 @@
-//! How a conversation moves from one shard to another while people write in it (rules M1-M6 of
-//! DESIGN 3.8).
+//! Moves a conversation from one shard to another while it is in use (rules M1-M6 of docs/internals/design-rules.md).
 //!
-//! The owner of the old shard commits [`Event::MovedOut`](wire::change::Event::MovedOut), and from
-//! its append on decides nothing more for the conversation. When everything up to that change can
-//! be read at the destination, the [`Mover`] offers the conversation to the owner of the new shard.
-//! That owner reads it from the projections, commits
-//! [`Event::MovedIn`](wire::change::Event::MovedIn) and serves. Only then do clients of the old
-//! shard hear where it is; until then they wait. A later owner of the old shard continues the move.
-//! The old shard keeps a stub for ever: that the conversation moved, how often, and where to.
+//! The owner of the source shard commits [`Event::MovedOut`](wire::change::Event::MovedOut), and
+//! sequences nothing more for the conversation once that change is appended. When everything up to
+//! that change is readable at the destination, the [`Mover`] offers the conversation to the owner
+//! of the destination shard. That owner loads it from the projections, commits
+//! [`Event::MovedIn`](wire::change::Event::MovedIn) and starts serving it. Requests to the source
+//! shard wait until then, and are redirected afterwards. If the source shard changes owner, the new
+//! owner continues the move. The source shard permanently keeps a stub that records the
+//! conversation's new home and how often it has moved.
 //!
-//! | rule | where |
+//! | rule | implemented by |
 //! |---|---|
-//! | M1 nothing is decided behind `MovedOut` | [`Location::serves`], asked by every decision |
-//! | M2 every later owner goes on; the destination accepts a transfer once | [`Mover`], `Conversation::admit` |
-//! | M3 nothing is accepted before all of it can be read there | [`Mover::reach`], and `Conversation::admit` checks itself |
-//! | M4 epoch, time and the stamps of rows grow | [`Location::visible`], `MovedIn::epoch_base`, [`crate::projection::project`] |
+//! | M1 nothing is sequenced after `MovedOut` | [`Location::serves`], checked by every decision |
+//! | M2 every later owner continues the move; the destination accepts a transfer once | [`Mover`], `Conversation::admit` |
+//! | M3 a transfer is accepted only once all its data is readable at the destination | [`Mover::reach`], checked again by `Conversation::admit` |
+//! | M4 epochs, timestamps and row stamps increase | [`Location::visible`], `MovedIn::epoch_base`, [`crate::projection::project`] |
 //! | M5 single-region: every region has `MovedOut`, then `MovedIn` | [`Mover::reach`], [`Mover::transfer_accepted`] |
-//! | M6 delivery by `ver`, the highest generation wins | [`crate::edge_cursor`], [`supersedes`] |
+//! | M6 delivery is by `ver`, and the highest generation wins | [`crate::edge_cursor`], [`supersedes`] |
 //!
-//! What a send became in an earlier shard is looked up where it was projected. The starts of that
-//! shard judge whether the row counts; a single-region conversation takes them along
-//! ([`Location::counts`], R4).
+//! The dedupe entry for a send in an earlier shard is looked up where it was projected. That
+//! shard's epoch starts determine whether the row is valid, so a single-region conversation carries
+//! them with it ([`Location::counts`], R4).
 
 pub mod mover;
 pub mod order;
@@ -32,49 +32,51 @@ use wire::command::Refusal;
 use wire::limits::DEDUPE_MS;
 use wire::{Durability, Epoch, ErrorCode, Position, ShardId, Slot};
 
-use crate::dedupe::Seen;
+use crate::dedupe::DedupeEntry;
 use crate::shard::Starts;
 
 pub use mover::{Mover, Offer};
 
-/// Tenures that a single-region conversation takes along. It may move this often within the time
-/// for which sends are remembered.
+/// Maximum number of tenures (stays in earlier shards) that a single-region conversation carries.
+/// This limits how often it may move within the deduplication window.
 pub const TENURES_MAX: usize = 8;
-/// Terms of a single-region shard that a conversation can take along.
+/// Maximum number of a single-region shard's epoch starts that a conversation can carry.
 pub const STARTS_MAX: usize = 128;
-/// Above this epoch, as clients see it, a conversation moves no more: stores keep some 22 bits of
-/// it.
+/// The highest client-visible epoch at which a conversation may still move. Stores keep only about
+/// 22 bits of the epoch.
 pub const EPOCH_TO_MOVE_MAX: Epoch = Epoch(1 << 20);
 
-/// What a decision depends on beside the conversation.
+/// The inputs to a decision other than the conversation's state.
 #[derive(Clone, Copy, Debug)]
 pub struct DecisionContext<'a> {
-    /// The owner's wall clock, milliseconds since 1970.
+    /// The owner's wall-clock time in milliseconds since the Unix epoch.
     pub now_ms: u64,
     /// The shard that the deciding core owns.
     pub shard: ShardId,
     pub epoch: Epoch,
-    /// Starts of all sealed epochs of the shard, this term's included.
+    /// The starts of all sealed epochs of the shard, including the current term's.
     pub starts: &'a Starts,
-    /// How long the users of the actor's tenant may edit a message, milliseconds; none: for ever.
+    /// The time for which users of the actor's tenant may edit a message, in milliseconds. `None`
+    /// means no limit.
     pub edit_window_ms: Option<u64>,
 }
 
-/// The shard of a conversation, and what it has taken along.
+/// A conversation's shard, and the state that it carries from earlier shards.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Location {
-    /// The shard it is in, or moves to.
+    /// The shard that the conversation is in or is moving to.
     pub placement: Home,
-    /// Whether it has arrived. Until then nobody decides anything for it.
+    /// Whether the conversation has arrived in that shard. Until then no shard sequences changes
+    /// for it.
     pub arrived: bool,
-    /// The epoch that clients see is this plus that of the shard.
+    /// Offset added to the shard's epoch to obtain the client-visible epoch.
     pub epoch_base: Epoch,
     /// See [`MovedOut::tenures`].
     pub tenures: Vec<Tenure>,
 }
 
 impl Location {
-    /// A conversation that never moved.
+    /// Returns the location of a conversation that has never moved.
     #[must_use]
     pub fn born_in(shard: ShardId) -> Self {
         Self {
@@ -85,7 +87,7 @@ impl Location {
         }
     }
 
-    /// The location after it has left.
+    /// Returns the location after a `MovedOut` change.
     #[must_use]
     pub fn left(change: &Change, out: &MovedOut) -> Self {
         Self {
@@ -96,7 +98,7 @@ impl Location {
         }
     }
 
-    /// The location after it has arrived.
+    /// Returns the location after a `MovedIn` change.
     #[must_use]
     pub fn came(moved: &MovedIn) -> Self {
         Self {
@@ -107,54 +109,57 @@ impl Location {
         }
     }
 
-    /// Whether the owner of this shard decides for it.
+    /// Returns whether the owner of `shard` sequences changes for the conversation.
     #[must_use]
     pub fn serves(&self, shard: ShardId) -> bool {
         self.arrived && self.placement.shard == shard
     }
 
-    /// An epoch of its shard as clients see it. After a move every epoch is higher than all before
-    /// it.
+    /// Converts an epoch of the conversation's shard to the client-visible epoch. Every epoch after
+    /// a move is higher than all epochs before it.
     #[must_use]
     pub fn visible(&self, epoch: Epoch) -> Epoch {
         Epoch(self.epoch_base.0.saturating_add(epoch.0))
     }
 
-    /// Whether clients may be told where it is, judging from the projections. For single-region
-    /// durability, a lost region may take back a move that has not arrived, so it is told only on
-    /// arrival: only then every region has it. Until then, read it again.
+    /// Returns whether this location, as read from the projections, may be reported to clients.
+    ///
+    /// With single-region durability, losing a region can undo a move that has not completed. The
+    /// location is therefore reported only after arrival, when every region has the move. Until
+    /// then the caller must read it again.
     #[must_use]
     pub fn is_certain(&self) -> bool {
         self.arrived || self.placement.shard.durability == Durability::MultiRegion
     }
 
-    /// Whether a dedupe row is of a frame that counts (R4), by the starts of the shard in which it
-    /// was decided. `starts` are those of its present shard.
+    /// Returns whether a dedupe row belongs to a valid frame (R4), according to the epoch starts of
+    /// the shard that sequenced it. `starts` belongs to the current shard.
     #[must_use]
-    pub fn counts(&self, seen: &Seen, starts: &Starts) -> bool {
+    pub fn counts(&self, seen: &DedupeEntry, starts: &Starts) -> bool {
         if seen.epoch > self.epoch_base {
             return starts.owns(seen.at);
         }
-        // None: the shard never forks, or the tenure is so old that it is no longer remembered.
-        self.stay_of(seen.epoch).is_none_or(|(_, stay)| owned_then(stay, seen.at))
+        // There is no tenure if the shard never forks, or if the tenure is too old to be retained.
+        self.tenure_of(seen.epoch).is_none_or(|(_, stay)| owned_then(stay, seen.at))
     }
 
-    /// The tenure in which an epoch was seen, by number.
-    fn stay_of(&self, epoch: Epoch) -> Option<(usize, &Tenure)> {
+    /// Returns the tenure that contains a client-visible epoch, and its index.
+    fn tenure_of(&self, epoch: Epoch) -> Option<(usize, &Tenure)> {
         self.tenures.iter().enumerate().find(|(_, stay)| stay.after < epoch && epoch <= stay.until)
     }
 
-    /// The shard whose starts judge whether its rows count: the present one, or the one it left
-    /// last. Everything decided in earlier shards is settled.
+    /// Returns the shard whose epoch starts determine whether the conversation's rows are valid:
+    /// the current shard or, during a move, the source shard. Everything sequenced in earlier
+    /// shards is final.
     #[must_use]
     pub fn judge(&self) -> ShardId {
         let left = self.tenures.last().filter(|_| !self.arrived).map(|stay| stay.shard);
         left.unwrap_or(self.placement.shard)
     }
 
-    /// Whether a row with this [`stamp`] counts (R4), for single-region durability. `starts` are
-    /// those of the [judge](Self::judge)'s shard. None when it was decided so long ago that it is
-    /// no longer remembered.
+    /// Returns whether a row with this [`stamp`] is valid (R4), for single-region durability.
+    /// `starts` belongs to the shard returned by [`judge`](Self::judge). Returns `None` if the
+    /// row's tenure is too old to be retained.
     #[must_use]
     pub(crate) fn row_counts(&self, stamp: Position, starts: &Starts) -> Option<bool> {
         let within =
@@ -162,14 +167,14 @@ impl Location {
         if self.arrived && (stamp.epoch > self.epoch_base || self.tenures.is_empty()) {
             return Some(starts.is_current_or_newer(within(self.epoch_base)));
         }
-        let (index, stay) = self.stay_of(stamp.epoch)?;
+        let (index, stay) = self.tenure_of(stamp.epoch)?;
         let is_judge = !self.arrived && index + 1 == self.tenures.len();
         let at = within(stay.after);
         Some(if is_judge { starts.is_current_or_newer(at) } else { owned_then(stay, at) })
     }
 
-    /// What it takes along when it leaves for `to`. `epoch` is that of its last change as clients
-    /// see it.
+    /// Builds the `MovedOut` event for a move to shard `to`. `epoch` is the client-visible epoch of
+    /// the conversation's last change.
     pub(crate) fn leave(
         &self,
         moment: DecisionContext<'_>,
@@ -180,12 +185,16 @@ impl Location {
         let from = self.placement.shard;
         if (to.zone, to.durability) != (from.zone, from.durability) {
             let message = format!(
-                "to: {to} is not of the zone and the class of {from}; give a shard that is"
+                "to: {to} differs from {from} in zone or durability; choose a shard with \
+                 the same zone and durability"
             );
             return Err(Refusal::new(ErrorCode::BadRequest, message));
         }
         if epoch > EPOCH_TO_MOVE_MAX {
-            let message = format!("its epoch is over {}: it moves no more", EPOCH_TO_MOVE_MAX.0);
+            let message = format!(
+                "the conversation cannot be moved because its epoch exceeds {}",
+                EPOCH_TO_MOVE_MAX.0
+            );
             return Err(Refusal::new(ErrorCode::BadRequest, message));
         }
         let mut tenures = Vec::new();
@@ -194,7 +203,8 @@ impl Location {
             let starts: Vec<(Epoch, Slot)> = moment.starts.iter().collect();
             if starts.len() > STARTS_MAX {
                 let message = format!(
-                    "{from} has had more than {STARTS_MAX} terms: what leaves it cannot take them along"
+                    "conversations cannot be moved out of {from} because it has had more \
+                     than {STARTS_MAX} terms"
                 );
                 return Err(Refusal::new(ErrorCode::BadRequest, message));
             }
@@ -209,8 +219,10 @@ impl Location {
             if let Some(oldest) =
                 oldest.filter(|stay| moment.now_ms.saturating_sub(stay.ended_ts_ms) <= DEDUPE_MS)
             {
-                let mut refusal =
-                    Refusal::new(ErrorCode::RateLimited, "it has moved too often of late");
+                let mut refusal = Refusal::new(
+                    ErrorCode::RateLimited,
+                    "the conversation has been moved too often recently",
+                );
                 let wait_ms = (oldest.ended_ts_ms + DEDUPE_MS + 1).saturating_sub(moment.now_ms);
                 refusal.retry_after_ms = Some(wait_ms);
                 return Err(refusal);
@@ -224,21 +236,23 @@ impl Location {
     }
 }
 
-/// Whether this place of the tenure's shard counted when the tenure ended.
+/// Returns whether position `at` in the tenure's shard was valid when the tenure ended.
 fn owned_then(stay: &Tenure, at: Position) -> bool {
     Starts::from_iter(stay.starts.iter().copied()).owns(at)
 }
 
-/// Whether a home that was heard of replaces the known one (M6). Answers of different shards come
-/// in any order.
+/// Returns whether a newly reported home replaces the known one (M6). Responses from different
+/// shards may arrive in any order.
 #[must_use]
-pub fn supersedes(heard: Home, known: Option<Home>) -> bool {
-    known.is_none_or(|known| heard.generation > known.generation)
+pub fn supersedes(learned: Home, known: Option<Home>) -> bool {
+    known.is_none_or(|known| learned.generation > known.generation)
 }
 
-/// The stamp of the rows of a change whose frame is at `at`. It is not the frame's own place: rows
-/// of a conversation are written from the logs of all shards it has been in, and only the epoch
-/// that clients see ranks them all. Where a conversation never moved, the two are the same.
+/// Returns the stamp for the rows of a change whose frame is at `at`.
+///
+/// The stamp uses the client-visible epoch instead of the frame's own, because a conversation's
+/// rows are written from the logs of every shard it has been in, and only that epoch orders them
+/// all. For a conversation that has never moved, the stamp equals `at`.
 #[must_use]
 pub fn stamp(change: &Change, at: Position) -> Position {
     Position { epoch: change.epoch, slot: at.slot }

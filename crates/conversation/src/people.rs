@@ -1,9 +1,10 @@
-//! What a user's own stream knows of its user beside their conversations, and what follows for
-//! others.
+//! A user's profile, settings and blocks, which are stored in the user's own stream, and their
+//! effect on other users.
 //!
-//! Whom a user blocks stands in their own stream. The direct conversation of the two is told, even
-//! before it is opened, and its owner refuses what the blocked user sends: so a takeover or a move
-//! changes nothing. Notes are ordered by [`StreamPosition`], so a late one changes nothing.
+//! A block is recorded in the blocking user's stream. A note about it is also sent to the direct
+//! conversation of the two users, even before that conversation is opened, and its shard owner
+//! rejects sends from the blocked user. The block therefore survives takeovers and moves. Notes are
+//! ordered by [`StreamPosition`], so a late note is ignored.
 
 use std::collections::BTreeMap;
 
@@ -14,25 +15,25 @@ use wire::person::{Profile, UserSettings};
 use wire::presence::{Presence, Privacy};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// See the module. In a direct conversation only the blocks count.
+/// A user's profile, settings and blocks. A direct conversation uses only the blocks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Person {
     profile: Profile,
     settings: UserSettings,
     since: StreamPosition,
-    /// By who is blocked.
+    /// Blocks, keyed by the blocked user.
     blocks: BTreeMap<UserId, Block>,
 }
 
-/// Whether a user is blocked. One who no longer is stays, so that an older note changes nothing.
+/// The state of a block. Lifted blocks are kept, so that an older note is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Block {
     pub(crate) active: bool,
     pub(crate) since: StreamPosition,
 }
 
-/// What the edges tell each other of these settings and blocks. Users are hashed, so that even long
-/// lists are small.
+/// Returns the privacy summary that edges exchange for these settings and blocks. User ids are
+/// hashed to keep long block lists small.
 #[must_use]
 pub fn privacy(of: &PrivateData) -> Privacy {
     let mut blocked: Vec<u64> = of.blocked.iter().map(hash).collect();
@@ -44,8 +45,8 @@ fn hash(user: &UserId) -> u64 {
     xxh3_64(user.as_str().as_bytes())
 }
 
-/// What `viewer` sees of the presence of a user: each with what they let others see. Who blocks
-/// somebody and who is blocked are never there for each other.
+/// Returns the presence of `user` as shown to `viewer`, given the privacy settings of both. If
+/// either has blocked the other, neither sees the other's presence.
 #[must_use]
 pub fn shown(
     presence: Presence,
@@ -63,7 +64,7 @@ pub fn shown(
 }
 
 impl Person {
-    /// As it was projected: the profile, and who is blocked or was.
+    /// Builds the state from the projected profile and the active and lifted blocks.
     pub(crate) fn load(
         profile: Option<(Profile, UserSettings, StreamPosition)>,
         blocks: impl Iterator<Item = (UserId, Block)>,
@@ -92,7 +93,7 @@ impl Person {
         &self.settings
     }
 
-    /// Where the profile was changed last.
+    /// Returns the position of the last profile change.
     pub(crate) fn since(&self) -> StreamPosition {
         self.since
     }
@@ -106,12 +107,12 @@ impl Person {
         self.block_of(user).is_some_and(|block| block.active)
     }
 
-    /// Those that were ever blocked.
+    /// Returns the number of users who have ever been blocked.
     pub(crate) fn blocks_known(&self) -> usize {
         self.blocks.len()
     }
 
-    /// As others see them, or as they see themself.
+    /// Returns the view for other users, or for the user themself if `is_own` is true.
     #[must_use]
     pub fn view(&self, is_own: bool) -> PersonView {
         let blocked = || self.blocks.iter().filter(|(_, block)| block.active);
@@ -133,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_blocks_and_who_is_blocked_are_never_there_and_others_see_what_the_settings_allow() {
+    fn a_block_hides_presence_both_ways_and_others_see_what_the_settings_allow() {
         let user = |name: &str| UserId::new(name).unwrap();
         let (ann, bob, cem) = (user("ann"), user("bob"), user("cem"));
         let settings = UserSettings { show_last_seen: false, ..UserSettings::default() };

@@ -1,16 +1,16 @@
-//! Who is there, and who is told (DESIGN 3.5). From the sessions of a user, over the presence hubs
-//! of the regions, to those who watch them.
+//! Presence tracking and fan-out (docs/internals/design-rules.md). Presence flows from a user's sessions through the
+//! regions' presence hubs to the watchers.
 //!
-//! | module | what it decides |
+//! | module | responsibility |
 //! |---|---|
-//! | [`devices`] | what an edge tells of a user, by their sessions there |
-//! | [`hub`] | what a region knows of a user, and which edges hear of a change |
-//! | [`subscription`] | what is asked of a hub, again after each break |
+//! | [`devices`] | the presence that an edge reports for a user, based on their sessions at that edge |
+//! | [`hub`] | a user's presence in a region, and which edges are notified of a change |
+//! | [`subscription`] | a node's subscriptions at a hub, which are resent after each reconnect |
 //!
-//! A user is as present as the most present of their devices: [`Presence`] has that order, at the
-//! edge, in the region and between regions. Time is passed in, in milliseconds.
+//! A user's presence is the maximum over their devices, in the order defined by [`Presence`]. This
+//! applies at an edge, within a region and across regions. Time is passed in as milliseconds.
 
-#![allow(missing_docs, reason = "only `edge` and the tests read this")]
+#![allow(missing_docs, reason = "used only by `edge` and the tests")]
 
 pub mod devices;
 pub mod ended;

@@ -1,17 +1,18 @@
-//! A committed frame as rows: what it means to readers.
+//! Projects committed frames into the rows that readers query.
 //!
-//! Pure, deterministic and idempotent: any node may project any committed frame any number of
-//! times. Each type of row is a file here ([`Projection`]) and says where its rows lie and what
-//! they hold; a store keeps them as [`StampedRow`]s and knows no type. For each [`RowId`] the row
-//! with the highest [`stamp`] counts (R5: a stamp ranks by epoch, so a late projection of a lost
-//! term never wins; that of a [receipt](stamp_of_receipt) is its seq). No row is ever deleted: a
-//! member who left has a row that says so. Rows of one frame never share an id.
+//! Projection is pure, deterministic and idempotent, so any node may project any committed frame
+//! any number of times. Each row type has its own file and implements [`Projection`], which defines
+//! the key and the value of its rows. A store holds them as untyped [`StampedRow`]s. For each
+//! [`RowId`], the row with the highest [`stamp`] wins. Stamps are ordered by epoch first, so a late
+//! projection from a lost term never wins (R5). The stamp of a [receipt](stamp_of_receipt) is its
+//! seq. Rows are never deleted: a member who leaves gets a row that records the departure. The rows
+//! of one frame have distinct IDs.
 //!
-//! Frames may be projected together ([`project_all`]): each row keeps its own stamp, and a row that
-//! a later frame writes again is left out.
+//! Several frames can be projected together with [`project_all`]. Each row keeps its own stamp, and
+//! rows that a later frame overwrites are omitted.
 //!
-//! The rows of one conversation are consistent once all of its committed frames are projected, not
-//! before.
+//! The rows of a conversation are only consistent once all of its committed frames have been
+//! projected.
 
 mod activity;
 mod change;
@@ -50,14 +51,14 @@ use wire::change::{
 use wire::receipt::Receipt;
 use wire::{ConversationId, Position, UserId};
 
-use crate::dedupe::{Seen, fingerprint_of_message};
-use crate::inbox::activity::told_on_joining;
+use crate::dedupe::{DedupeEntry, fingerprint_of_message};
+use crate::inbox::activity::note_on_joining;
 use crate::log::LogFrame;
 use crate::moving::{Location, stamp};
 use crate::redact::without_content;
 
 pub use self::activity::ActivityRow;
-pub use self::change::{ChangeEntry, ChangeRow, Content, What, with_messages};
+pub use self::change::{ChangeContent, ChangeEntry, ChangeRow, Content, with_messages};
 pub use self::dedupe::DedupeRow;
 pub use self::facts::FactsRow;
 pub use self::head::HeadRow;
@@ -79,18 +80,18 @@ pub use self::setting::SettingRow;
 pub use self::table::EntryRow;
 pub use self::thread::{ReplyRow, ThreadRow};
 
-/// The rows of a frame.
+/// Returns the rows of a frame.
 #[must_use]
 pub fn project(frame: &LogFrame) -> Vec<StampedRow> {
     project_all(&[frame])
 }
 
-/// The rows of these frames. Of a row that several of them write again (a head, a last message, a
-/// read cursor, a member) only the one with the highest stamp is there.
+/// Returns the rows of several frames. If more than one frame writes the same row, such as a head,
+/// last message, read cursor or member, only the version with the highest stamp is included.
 #[must_use]
 pub fn project_all<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
     let changes: usize = frames.iter().map(|frame| frame.borrow().changes.len()).sum();
-    let mut rows = Rows {
+    let mut rows = RowBuilder {
         place: Position::default(),
         rows: Vec::with_capacity(6 * changes + 4),
         index: HashMap::new(),
@@ -105,16 +106,16 @@ pub fn project_all<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
     rows.rows
 }
 
-/// The rows of some frames so far.
-struct Rows {
-    /// In the log, of the frame at hand.
+/// Accumulates the rows of one or more frames.
+struct RowBuilder {
+    /// Log position of the frame being projected.
     place: Position,
     rows: Vec<StampedRow>,
-    /// Where those stand that a later change may replace.
+    /// Indexes into `rows` of the rows that a later change may replace.
     index: HashMap<RowId, usize>,
 }
 
-impl Rows {
+impl RowBuilder {
     fn put<T: Projection>(&mut self, row: &T, at: Position) {
         let row = StampedRow::new(row, at);
         if T::KIND.is_write_once() {
@@ -124,12 +125,13 @@ impl Rows {
         }
     }
 
-    /// Of the rows with one id only the newest is there.
+    /// Adds a row, keeping only the newest version for each ID.
     fn put_newest(&mut self, row: StampedRow) {
         match self.index.entry(row.id.clone()) {
             Entry::Occupied(there) => {
                 let there = &mut self.rows[*there.get()];
-                // A conversation that leaves and comes back in one frame has changes of two epochs.
+                // A conversation that moves out and back within one frame has changes from two
+                // epochs.
                 if there.stamp <= row.stamp {
                     *there = row;
                 }
@@ -143,27 +145,6 @@ impl Rows {
 
     fn change(&mut self, change: &Recorded, at: Position) {
         let conversation = change.conversation;
-        let content = match &change.event {
-            Event::Message(message) => Content::Message(message.seq),
-            Event::Revised(revised) => Content::Revised(revised.message.seq, bare(change, revised)),
-            Event::Created(_)
-            | Event::MembersChanged(_)
-            | Event::Joined(_)
-            | Event::Left(_)
-            | Event::Active(_)
-            | Event::MovedOut(_)
-            | Event::MovedIn(_)
-            | Event::Reacted(_)
-            | Event::SettingsChanged(_)
-            | Event::Pinned(_)
-            | Event::InvitesChanged(_)
-            | Event::ProfileChanged(_)
-            | Event::Blocked(_)
-            | Event::Configured(_)
-            | Event::Listed(_)
-            | Event::Stored(_)
-            | Event::Unknown(_) => Content::Change(change.bytes().clone()),
-        };
         match &change.event {
             Event::Created(created) => self.created(change, created, at),
             Event::Message(message) => {
@@ -186,7 +167,7 @@ impl Rows {
                     joined_ms: change.ts_ms,
                 };
                 self.put(&row, at);
-                self.activity(conversation, told_on_joining(joined, change.ts_ms), at);
+                self.activity(conversation, note_on_joining(joined, change.ts_ms), at);
             }
             Event::Left(left) => self.put(&InboxRow::left(conversation, left, at), at),
             Event::Active(active) => {
@@ -214,9 +195,11 @@ impl Rows {
                 self.put(&EntryRow { conversation, stored: stored.clone(), at }, at);
             }
             Event::Listed(listed) => self.put(&ListedRow::new(conversation, listed, at), at),
-            // A newer node's: kept for those who catch up by `ver`, and counted.
+            // An event from a newer node. It is stored for readers that catch up by `ver`, and it
+            // advances the head.
             Event::Unknown(_) => {}
         }
+        let content = change_content(change);
         self.put(&ChangeRow { conversation, ver: change.ver, at: self.place, content }, at);
         let (epoch, ts_ms) = (change.epoch, change.ts_ms);
         self.put(&HeadRow { conversation, head_ver: change.ver, epoch, ts_ms, at }, at);
@@ -253,11 +236,11 @@ impl Rows {
         }
     }
 
-    /// What a retry of the request behind this change is answered.
+    /// Adds the dedupe row from which retries of this change's request are answered.
     fn seen(&mut self, change: &Change, (seq, fingerprint): (u64, u64), at: Position) {
         let Change { conversation, ver, epoch, ts_ms, .. } = *change;
         if let Some((user, client_msg_id)) = change.event.request() {
-            let seen = Seen { seq, epoch, ts_ms, fingerprint, at: self.place, ver };
+            let seen = DedupeEntry { seq, epoch, ts_ms, fingerprint, at: self.place, ver };
             let (sender, client_msg_id) = (user.clone(), client_msg_id.clone());
             self.put(&DedupeRow { conversation, sender, client_msg_id, seen }, at);
         }
@@ -269,7 +252,8 @@ impl Rows {
         }
     }
 
-    /// The row of the message is written again, under the change that sent it.
+    /// Rewrites the row of an edited or deleted message, keeping the `ver`, epoch and time of the
+    /// original send.
     fn revised(&mut self, change: &Change, revised: &Revised, at: Position) {
         let (conversation, seq) = (change.conversation, revised.message.seq);
         let sent = Change {
@@ -280,7 +264,8 @@ impl Rows {
             event: Event::Message(revised.message.clone()),
         };
         let row = MessageRow { conversation, seq, change: sent.to_bytes().into() };
-        // It may be edited twice in one frame. Its first row stands in an earlier one.
+        // A message may be edited twice in one frame. Its original row is always in an earlier
+        // frame.
         self.put_newest(StampedRow::new(&row, at));
         self.mentions(conversation, &revised.message, at);
         if let Some(pins) = &revised.pins {
@@ -335,7 +320,7 @@ impl Rows {
         }
     }
 
-    /// Without a `joined_seq` the user is gone.
+    /// Adds a member row. A `joined_seq` of `None` records that the user is no longer a member.
     fn member(
         &mut self,
         conversation: ConversationId,
@@ -370,7 +355,32 @@ impl Rows {
     }
 }
 
-/// The change without what the message says, which stands in the message's own row.
+/// Returns what the row of a change stores.
+fn change_content(change: &Recorded) -> Content {
+    match &change.event {
+        Event::Message(message) => Content::Message(message.seq),
+        Event::Revised(revised) => Content::Revised(revised.message.seq, bare(change, revised)),
+        Event::Created(_)
+        | Event::MembersChanged(_)
+        | Event::Joined(_)
+        | Event::Left(_)
+        | Event::Active(_)
+        | Event::MovedOut(_)
+        | Event::MovedIn(_)
+        | Event::Reacted(_)
+        | Event::SettingsChanged(_)
+        | Event::Pinned(_)
+        | Event::InvitesChanged(_)
+        | Event::ProfileChanged(_)
+        | Event::Blocked(_)
+        | Event::Configured(_)
+        | Event::Listed(_)
+        | Event::Stored(_)
+        | Event::Unknown(_) => Content::Change(change.bytes().clone()),
+    }
+}
+
+/// Encodes the change without the message content, which is stored in the message's own row.
 fn bare(change: &Change, revised: &Revised) -> Bytes {
     let message = without_content(revised.message.clone());
     let event = Event::Revised(Revised { message, ..revised.clone() });

@@ -1,10 +1,10 @@
-//! The frames of a stretch of a shard's log, made again from what was projected of them: for a
-//! consumer whose cursor is older than what the log still has.
+//! Reconstructs a trimmed range of a shard's log from the projections, for a consumer whose cursor
+//! is older than the start of the log.
 //!
-//! A projection remembers each change with its place. Read conversation by conversation, in the
-//! order of `ver`, the changes that stood in the stretch are frames again, of one conversation
-//! each. So each conversation's own order is kept, and that of several is not; a frame that the
-//! consumer took before may come once more. Both is what at-least-once delivery allows.
+//! The projections store each change with its log position. Reading one conversation at a time in
+//! `ver` order turns the changes in the range back into frames, each for a single conversation. The
+//! order within a conversation is preserved, but the order across conversations is not, and the
+//! consumer may receive a frame that it has already processed. At-least-once delivery allows both.
 
 use wire::change::{Event, Recorded};
 use wire::receipt::Receipt;
@@ -16,39 +16,42 @@ use crate::shard::Starts;
 
 const RECEIPTS_PER_FRAME: usize = 256;
 
-/// Slots that the log of a shard no longer has, all of which are projected.
+/// A range of slots that has been trimmed from a shard's log. All of them are projected.
 #[derive(Clone, Debug)]
 pub struct Gap {
-    /// Whose log.
+    /// The shard whose log was trimmed.
     pub shard: ShardId,
-    /// Of that shard.
+    /// The shard's epoch starts.
     pub starts: Starts,
-    /// The first slot.
+    /// The first slot of the gap.
     pub from: Slot,
-    /// The first one behind it.
+    /// The first slot after the gap.
     pub until: Slot,
 }
 
 impl Gap {
-    /// Whether a conversation with this head, which has never moved, may have changes in here.
+    /// Returns whether a conversation that has never moved and has this head may have changes in
+    /// the gap.
     #[must_use]
     pub fn may_hold(&self, head: &HeadRow) -> bool {
         !self.is_before(head.at)
     }
 
-    /// Whether everything that a conversation said up to this place stood before the gap.
+    /// Returns whether all of a conversation's changes up to position `at` precede the gap.
     #[must_use]
     pub fn is_before(&self, at: Position) -> bool {
         self.starts.owns(at) && at.slot < self.from
     }
 
-    /// Of a place that an older version did not write down nobody knows: so it is in here.
+    /// Returns whether `at` is in the gap. Rows written by older versions have no position, and are
+    /// assumed to be in it.
     fn holds(&self, at: Position) -> bool {
         at == Position::default()
             || (self.starts.owns(at) && self.from <= at.slot && at.slot < self.until)
     }
 
-    /// Receipts as frames at the end of the gap. They rank by themselves, wherever they stand.
+    /// Packs receipts into frames at the last slot of the gap. Receipts are ordered by their own
+    /// seq, so their position does not matter.
     pub fn with_receipts(
         &self,
         mut receipts: Vec<Receipt>,
@@ -63,7 +66,7 @@ impl Gap {
         })
     }
 
-    /// Where the consumer goes on in the log.
+    /// Returns the position at which the consumer resumes reading the log.
     #[must_use]
     pub fn end(&self) -> Position {
         let before = self.until.0.checked_sub(1).and_then(|slot| self.starts.owner_of(Slot(slot)));
@@ -71,25 +74,25 @@ impl Gap {
     }
 }
 
-/// The changes of one conversation on their way to frames.
+/// Groups the changes of one conversation into frames.
 #[derive(Debug)]
-pub struct Rebuilt {
-    /// The shard that it is in, as of the last change.
+pub struct FrameRebuilder {
+    /// The conversation's shard as of the last change processed.
     shard: ShardId,
-    /// May still grow.
+    /// The current frame, to which more changes may be added.
     open: Option<LogFrame>,
 }
 
-impl Rebuilt {
-    /// Of this conversation, from the first change that is shown on. One that has moved must be
-    /// shown from its beginning.
+impl FrameRebuilder {
+    /// Creates a rebuilder for a conversation. If the conversation has ever moved, its changes must
+    /// be supplied from the beginning.
     #[must_use]
     pub fn new(conversation: ConversationId) -> Self {
         Self { shard: conversation.shard, open: None }
     }
 
-    /// Takes the next change in the order of `ver`, with its place. Returns the frame before it, if
-    /// that was one of the gap's.
+    /// Adds the next change in `ver` order, with its log position. Returns the previous frame if it
+    /// is now complete and lies in the gap.
     pub fn take(&mut self, gap: &Gap, at: Position, change: Recorded) -> Option<LogFrame> {
         if let Event::MovedIn(moved) = &change.event {
             self.shard = moved.here.shard;
@@ -111,7 +114,7 @@ impl Rebuilt {
         })
     }
 
-    /// There are no more changes. Returns the last frame.
+    /// Returns the last frame, once all changes have been supplied.
     #[must_use]
     pub fn end(self) -> Option<LogFrame> {
         self.open
@@ -135,7 +138,8 @@ mod tests {
         Position { epoch: Epoch(epoch), slot: Slot(slot) }
     }
 
-    /// Of shard 1: epoch 1 from slot 0, epoch 2 from slot 10; slots 5 to 14 are missing.
+    /// Returns a gap of slots 5 to 14 in shard 1, where epoch 1 starts at slot 0 and epoch 2 at
+    /// slot 10.
     fn gap() -> Gap {
         let starts = [(Epoch(1), Slot(0)), (Epoch(2), Slot(10))].into_iter().collect();
         Gap { shard: shard(1), starts, from: Slot(5), until: Slot(15) }
@@ -150,9 +154,9 @@ mod tests {
         Change { conversation: id(), ver, epoch: Epoch(1), ts_ms: 1_000 + ver, event }.into()
     }
 
-    /// Place of each frame and the vers in it.
+    /// Returns the position of each rebuilt frame and the `ver`s in it.
     fn frames(changes: Vec<(Position, Recorded)>) -> Vec<(Position, Vec<u64>)> {
-        let mut rebuilt = Rebuilt::new(id());
+        let mut rebuilt = FrameRebuilder::new(id());
         let mut frames: Vec<_> = changes
             .into_iter()
             .filter_map(|(at, change)| rebuilt.take(&gap(), at, change))
@@ -165,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_one_place_are_one_frame_and_only_the_gap_counts() {
+    fn changes_at_one_position_form_one_frame_and_only_the_gap_is_rebuilt() {
         let places = [
             at(1, 3),
             at(1, 4),
@@ -188,14 +192,14 @@ mod tests {
     }
 
     #[test]
-    fn what_a_lost_term_wrote_does_not_count_and_what_nobody_placed_does() {
+    fn rows_of_a_lost_term_are_skipped_and_rows_without_a_position_are_included() {
         let places = [Position::default(), at(1, 12), at(2, 12)];
         let changes = (1..).zip(places).map(|(ver, at)| (at, change(ver, None))).collect();
         assert_eq!(frames(changes), vec![(Position::default(), vec![1]), (at(2, 12), vec![3])]);
     }
 
     #[test]
-    fn of_a_conversation_that_was_elsewhere_meanwhile_only_what_stood_in_this_log_counts() {
+    fn only_changes_from_this_shards_log_are_rebuilt_for_a_moved_conversation() {
         let placed = |n, shard| Home { generation: n, shard };
         let out = |n, to| {
             Some(Event::MovedOut(MovedOut {
@@ -216,7 +220,7 @@ mod tests {
         let changes = vec![
             (at(1, 5), change(1, None)),
             (at(1, 6), change(2, out(1, 2))),
-            // In the other shard's log slots of these numbers are something else.
+            // The same slot numbers in the other shard's log are unrelated.
             (at(1, 7), change(3, came(1, 1, 2))),
             (at(1, 8), change(4, out(2, 1))),
             (at(2, 11), change(5, came(2, 2, 1))),
@@ -229,12 +233,15 @@ mod tests {
     }
 
     #[test]
-    fn a_conversation_that_said_nothing_since_is_passed_over() {
+    fn a_conversation_unchanged_since_before_the_gap_is_skipped() {
         let head = |at| HeadRow { conversation: id(), head_ver: 3, epoch: Epoch(1), ts_ms: 1, at };
         assert!(!gap().may_hold(&head(at(1, 4))));
         assert!(gap().may_hold(&head(at(1, 5))));
-        assert!(gap().may_hold(&head(at(2, 20))), "it may have spoken before, too");
-        assert!(gap().may_hold(&head(at(2, 4))), "a lost term says nothing of what came before");
+        assert!(gap().may_hold(&head(at(2, 20))), "it may also have earlier changes");
+        assert!(
+            gap().may_hold(&head(at(2, 4))),
+            "a head from a lost term proves nothing about earlier changes"
+        );
         assert!(gap().may_hold(&head(Position::default())));
         assert_eq!(gap().end(), at(2, 15));
     }

@@ -1,11 +1,11 @@
-//! Receipts: how far members have read, and what their devices have got.
+//! Read receipts of members and delivery receipts of their devices.
 //!
-//! A receipt is a cursor, and the highest counts. An owner knows what it was told since the
-//! conversation came into memory, and what it does not know does no harm: the rows in the store
-//! rank by seq ([`stamp_of_receipt`](crate::projection::stamp_of_receipt)), so an old receipt that
-//! is written again changes nothing. Receipts travel to the log beside the changes
-//! ([`LogFrame::receipts`](crate::log::LogFrame::receipts)), few at a time ([`Uncommitted`]), and to
-//! other members at a bounded rate ([`Announcer`]).
+//! A receipt is a cursor, and the highest value wins. A shard owner knows only the receipts
+//! received since it loaded the conversation. That is sufficient, because rows in the store are
+//! ordered by seq ([`stamp_of_receipt`](crate::projection::stamp_of_receipt)), so writing an old
+//! receipt again has no effect. Receipts are written to the log alongside the changes
+//! ([`LogFrame::receipts`](crate::log::LogFrame::receipts)) in small batches ([`Uncommitted`]), and
+//! are sent to other members at a limited rate ([`Announcer`]).
 
 mod announcer;
 mod uncommitted;
@@ -22,15 +22,15 @@ use xxhash_rust::xxh3::xxh3_64;
 pub use announcer::Announcer;
 pub use uncommitted::Uncommitted;
 
-/// Upper estimates for the cursors of a user and of a device, bytes.
+/// Upper estimates of the size of a user's cursors and of a device's cursor, in bytes.
 const USER_BYTES: usize = 192;
 const DEVICE_BYTES: usize = 32;
 
-/// Devices of a member that are shown: those that are furthest.
+/// Maximum number of devices shown per member. Those with the highest cursors are chosen.
 const DEVICES_SHOWN: usize = 16;
 
-/// The number of a device among those of its user. A user can name devices without end, so there are
-/// 256 numbers; of two devices with one number, only the one that has more is remembered.
+/// Hashes a device id to one of 256 numbers per user, because a user can create any number of
+/// device ids. If two devices have the same number, only the one with the higher cursor is kept.
 #[must_use]
 pub fn device_number(device: Option<&DeviceId>) -> u8 {
     let name = device.map_or("", DeviceId::as_str);
@@ -38,56 +38,58 @@ pub fn device_number(device: Option<&DeviceId>) -> u8 {
     number
 }
 
-/// What an owner was told of the members' cursors.
+/// The members' cursors as reported to the shard owner.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct KnownCursors {
     users: BTreeMap<UserId, Cursors>,
-    /// Of all users.
+    /// Total number of device cursors across all users.
     devices: usize,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Cursors {
     read: u64,
-    /// On any device.
+    /// The highest seq delivered to any device.
     delivered: u64,
-    /// By [`device_number`].
+    /// Delivery cursors by [`device_number`].
     devices: BTreeMap<u8, u64>,
 }
 
-/// What a receipt changes.
+/// The effects of a reported receipt.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct News {
-    /// To be committed.
+pub struct ReceiptUpdate {
+    /// Receipts to commit to the log.
     pub receipts: Vec<Receipt>,
-    /// To be told to those who watch, unless they know.
+    /// The signal to send to watchers, or `None` if it would contain nothing new.
     pub signalled: Option<SignalDelivery>,
-    /// How many users are told at most.
+    /// Maximum number of users who receive the signal.
     pub audience: usize,
 }
 
-/// What a member says.
+/// A receipt as reported by a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Said {
-    /// False: a device has got it.
+pub struct ReportedReceipt {
+    /// True for a read receipt, false for a delivery receipt.
     pub read: bool,
     pub seq: u64,
     pub private: bool,
 }
 
-impl Told {
+impl KnownCursors {
     pub(crate) fn estimated_bytes(&self) -> usize {
         self.users.len() * USER_BYTES + self.devices * DEVICE_BYTES
     }
 
-    /// Whether the user's cursors rise: the read one, the device's, and that of all their devices.
+    /// Advances a user's cursors. Returns whether each of these advanced: the read cursor, the
+    /// device's delivery cursor, and the delivery cursor across all devices.
     pub(crate) fn raise(
         &mut self,
         user: &UserId,
         device: Option<&DeviceId>,
-        said: Said,
+        reported: ReportedReceipt,
     ) -> [bool; 3] {
-        // Only a channel has more readers. Forgetting does no harm: see the module.
+        // Only a channel can have this many readers. Dropping the cursors is safe, as the module
+        // documentation explains.
         if self.users.len() > GROUP_MEMBERS {
             *self = Self::default();
         }
@@ -100,16 +102,17 @@ impl Told {
             0
         });
         let rises = |cursor: &mut u64| {
-            let is_higher = *cursor < said.seq;
-            *cursor = said.seq.max(*cursor);
+            let is_higher = *cursor < reported.seq;
+            *cursor = reported.seq.max(*cursor);
             is_higher
         };
-        let read = said.read && rises(&mut cursors.read);
+        let read = reported.read && rises(&mut cursors.read);
         [read, rises(of_device), rises(&mut cursors.delivered)]
     }
 }
 
-/// How far these members are, in their order, by all that is known of them.
+/// Combines `receipts` into the read and delivery positions of `members`, ordered by user, as shown
+/// to `reader`.
 #[must_use]
 pub fn of_members<'a>(
     members: impl IntoIterator<Item = &'a UserId>,

@@ -2,13 +2,13 @@
 
 use wire::message::{Body, Draft, Message};
 
-/// Its body, mentions, `meta` and attachments are gone.
+/// Removes a message's body, mentions, `meta` and attachments.
 pub(crate) fn without_content(mut message: Message) -> Message {
     message.draft.attachments = Vec::new();
     without_text(message)
 }
 
-/// Its body, mentions and `meta` are gone.
+/// Removes a message's body, mentions and `meta`.
 pub(crate) fn without_text(message: Message) -> Message {
     let draft = Draft {
         body: Body::Text(String::new()),
@@ -16,7 +16,7 @@ pub(crate) fn without_text(message: Message) -> Message {
         meta: None,
         ..message.draft
     };
-    // A hook's `username` is content too.
+    // A hook's `username` also counts as content.
     let device = message.device.filter(|_| !message.sender.is_hook());
     Message { draft, device, ..message }
 }

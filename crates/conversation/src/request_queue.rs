@@ -1,21 +1,22 @@
-//! The requests of one conversation at its owner: strictly in order, the later ones behind the one
-//! that has to wait. What is read from the store for a waiting request finds it by its ticket.
+//! The request queue of one conversation at its shard owner. Requests are served strictly in order,
+//! so a request that has to wait blocks the later ones. Each request has a ticket, which matches
+//! the result of a store read to the request that needs it.
 
 use std::collections::VecDeque;
 
-/// Requests that wait, oldest first.
+/// A FIFO queue of waiting requests.
 #[derive(Clone, Debug)]
 pub struct RequestQueue<T> {
     waiting: VecDeque<T>,
-    /// Ticket of the first one: one more for each that left.
+    /// Ticket of the first request. Incremented each time a request is served.
     head_ticket: u64,
-    /// It stands in the owner's list of queues to look at.
+    /// Whether the queue is in the owner's list of queues to process.
     is_listed: bool,
 }
 
 impl<T> RequestQueue<T> {
-    /// `incarnation` tells it from other queues of the same conversation, earlier or later: no two
-    /// of them share a ticket.
+    /// Creates an empty queue. `incarnation` distinguishes it from earlier and later queues of the
+    /// same conversation, so that their tickets never collide.
     #[must_use]
     pub fn new(incarnation: u32) -> Self {
         Self {
@@ -25,44 +26,45 @@ impl<T> RequestQueue<T> {
         }
     }
 
-    /// Whether nobody waits.
+    /// Returns whether no request is waiting.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    /// How many wait.
+    /// Returns the number of waiting requests.
     #[must_use]
     pub fn len(&self) -> usize {
         self.waiting.len()
     }
 
-    /// The ticket of the first one, or of the next if none waits.
+    /// Returns the ticket of the first request, or of the next one to arrive if the queue is empty.
     #[must_use]
     pub fn head_ticket(&self) -> u64 {
         self.head_ticket
     }
 
-    /// The tickets of all that wait.
+    /// Returns the tickets of all waiting requests.
     #[must_use]
     pub fn tickets(&self) -> std::ops::Range<u64> {
         self.head_ticket..self.head_ticket + self.waiting.len() as u64
     }
 
-    /// Whether this queue has given out the ticket, and no other one of the conversation.
+    /// Returns whether the ticket belongs to this queue rather than to another queue of the same
+    /// conversation.
     #[must_use]
     pub fn has_issued(&self, ticket: u64) -> bool {
         ticket >> 32 == self.head_ticket >> 32
     }
 
-    /// The request with this ticket, if it still waits.
+    /// Returns the request with this ticket if it is still waiting.
     pub fn get_mut(&mut self, ticket: u64) -> Option<&mut T> {
         let index = usize::try_from(ticket.checked_sub(self.head_ticket)?).ok()?;
         self.waiting.get_mut(index)
     }
 
-    /// A request came: served at once if none waits, else put last. `serve` hands it back if it has
-    /// to wait. Returns whether it waits.
+    /// Serves a new request immediately if the queue is empty, and otherwise appends it. `serve`
+    /// returns the request as an error if it has to wait. Returns whether the request was queued.
     pub fn arrive(&mut self, request: T, serve: Option<impl FnOnce(T) -> Result<(), T>>) -> bool {
         let request = match serve {
             Some(serve) if self.waiting.is_empty() => match serve(request) {
@@ -75,21 +77,23 @@ impl<T> RequestQueue<T> {
             Some(_) | None => request,
         };
         if self.waiting.capacity() == 0 {
-            // Mostly there is one, and requests are large.
+            // There is usually only one waiting request, and requests are large.
             self.waiting.reserve_exact(1);
         }
         self.waiting.push_back(request);
         true
     }
 
-    /// Serves the first one. Returns whether it left; if not, it stays first.
+    /// Tries to serve the first request. Returns whether it was served; if not, it stays at the
+    /// front.
     pub fn serve_first(&mut self, serve: impl FnOnce(T) -> Result<(), T>) -> bool {
         let Some(request) = self.waiting.pop_front() else { return false };
         match serve(request) {
             Ok(()) => {
                 self.head_ticket += 1;
                 if self.waiting.is_empty() {
-                    // A conversation stays in memory for long after its last request.
+                    // Free the buffer, because a conversation stays in memory long after its last
+                    // request.
                     self.waiting = VecDeque::new();
                 }
                 true
@@ -101,24 +105,25 @@ impl<T> RequestQueue<T> {
         }
     }
 
-    /// Takes the requests of an earlier queue of the same conversation.
+    /// Takes over the requests of an earlier queue of the same conversation.
     pub fn adopt(&mut self, earlier: Self, renew: impl FnMut(T) -> T) {
         self.waiting = earlier.waiting.into_iter().map(renew).collect();
     }
 
-    /// Takes all requests out.
+    /// Removes and returns all requests.
     pub fn drain(&mut self) -> impl Iterator<Item = T> + use<T> {
         std::mem::take(&mut self.waiting).into_iter()
     }
 
-    /// Whether to put it into the list of queues to look at: somebody waits, and it is not there.
+    /// Returns whether the caller must add the queue to the list of queues to process, which is the
+    /// case if it is non-empty and not listed yet. If so, marks it as listed.
     pub fn list(&mut self) -> bool {
         let list = !self.is_listed && !self.waiting.is_empty();
         self.is_listed |= list;
         list
     }
 
-    /// It was taken from the list.
+    /// Records that the queue was removed from the list of queues to process.
     pub fn unlist(&mut self) {
         self.is_listed = false;
     }
@@ -131,7 +136,7 @@ mod tests {
     type Served = fn(u8) -> Result<(), u8>;
 
     #[test]
-    fn a_request_is_served_at_once_only_when_none_waits() {
+    fn a_request_is_served_immediately_only_if_the_queue_is_empty() {
         let mut queue = RequestQueue::new(0);
         assert!(!queue.arrive(1, Some(|_| Ok(()))));
         assert!(queue.arrive(2, Some(Err)));
@@ -149,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_finds_its_request_or_nothing() {
+    fn a_ticket_matches_only_its_own_waiting_request() {
         let mut queue = RequestQueue::new(0);
         queue.arrive('a', None::<fn(char) -> Result<(), char>>);
         queue.arrive('b', None::<fn(char) -> Result<(), char>>);
@@ -163,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_is_listed_once_and_only_while_somebody_waits() {
+    fn a_queue_is_listed_once_and_only_while_non_empty() {
         let mut queue = RequestQueue::new(0);
         assert!(!queue.list());
         queue.arrive(1, None::<Served>);

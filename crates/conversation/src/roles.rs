@@ -1,18 +1,19 @@
-//! Who may do what with the members of a group.
+//! Permissions for changing the membership of a group.
 //!
 //! | | member | admin | owner |
 //! |---|---|---|---|
-//! | post, leave, take a lower role | yes | yes | yes |
+//! | post, leave, lower one's own role | yes | yes | yes |
 //! | add members | | yes | yes |
 //! | remove members | | yes | yes |
 //! | remove admins and owners | | | yes |
-//! | give and take roles | | | yes |
+//! | grant and revoke roles | | | yes |
 //!
-//! A change is all or nothing. While anyone is left, an owner is left. Direct conversations and
-//! user streams keep the members they were made with.
+//! A change is applied atomically. A group that has any members always has an owner. The members of
+//! direct conversations and user streams never change.
 //!
-//! When the last owner leaves, the group goes to the admin who is in it longest, or without admins
-//! to the member who is. A channel never goes to a mere reader.
+//! When the last owner leaves, ownership passes to the longest-standing admin or, if there are no
+//! admins, to the longest-standing member. Ownership of a channel never passes to an ordinary
+//! reader.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,16 +29,16 @@ pub struct MembershipRequest<'a> {
     pub add: &'a [UserId],
     /// Users to remove.
     pub remove: &'a [UserId],
-    /// Roles to give; users added by the same change may be among them.
+    /// Roles to assign. May include users added by the same change.
     pub roles: &'a [(UserId, Role)],
 }
 
-/// The part of the request that changes anything, in a group with these roles, if `by` may ask for
-/// it. None when everything is so already.
+/// Checks that `by` may make a membership request, and returns the part of it that changes
+/// anything. Returns `None` if the request has no effect.
 ///
 /// # Errors
-/// `not_a_member`, `forbidden`, `too_large`, or `bad_request` when the request contradicts itself
-/// or would leave members without an owner.
+/// Returns `not_a_member`, `forbidden` or `too_large`, or `bad_request` if the request contradicts
+/// itself or would leave the members without an owner.
 pub fn change_members<M>(
     kind: ConversationKind,
     members: &BTreeMap<UserId, M>,
@@ -51,13 +52,13 @@ pub fn change_members<M>(
     if named == 0 {
         return Err(Refusal::new(
             ErrorCode::BadRequest,
-            "names nobody to add, remove or give a role",
+            "the request lists no user to add, remove or assign a role to",
         ));
     }
     if named > MEMBERS_PER_CHANGE {
         return Err(Refusal::new(
             ErrorCode::TooLarge,
-            format!("names more than {MEMBERS_PER_CHANGE} users"),
+            format!("the request lists more than {MEMBERS_PER_CHANGE} users"),
         ));
     }
     let add: BTreeSet<&UserId> = wish.add.iter().collect();
@@ -106,11 +107,11 @@ pub fn change_members<M>(
     Ok(Some(changed))
 }
 
-/// What becomes of a group when this member leaves it. `standing`: a member's role, and the first
-/// seq that counts as unread for them.
+/// Returns the membership change for `by` leaving a group. `standing` returns a member's role and
+/// the first seq that counts as unread for them.
 ///
 /// # Errors
-/// `not_a_member`; `bad_request` when a channel would be left to its readers.
+/// Returns `not_a_member`, or `bad_request` if a channel would be left with only readers.
 pub fn leave<M>(
     kind: ConversationKind,
     members: &BTreeMap<UserId, M>,
@@ -120,7 +121,7 @@ pub fn leave<M>(
 ) -> Result<MembersChanged, Refusal> {
     let role_of = |member| standing(member).0;
     let mine = role_of(members.get(by).ok_or_else(not_a_member)?);
-    // Only an owner's leave looks at the others: there may be a million.
+    // Scan the other members only when an owner leaves, because there may be a million of them.
     let others = members.iter().filter(|(user, _)| *user != by);
     let senior = || {
         others.min_by_key(|(_, member)| {
@@ -132,7 +133,7 @@ pub fn leave<M>(
     let heir = match senior.map(|(user, member)| (user, role_of(member))) {
         None | Some((_, Role::Owner)) => None,
         Some((_, Role::Member)) if kind == ConversationKind::Channel => {
-            let message = "would leave the channel without an owner: name an admin first";
+            let message = "would leave the channel without an owner: appoint an admin first";
             return Err(Refusal::new(ErrorCode::BadRequest, message));
         }
         Some((user, Role::Admin | Role::Member)) => Some((user.clone(), Role::Owner)),
@@ -148,7 +149,7 @@ pub fn leave<M>(
     })
 }
 
-/// Checks the number of members of a group or a channel.
+/// Checks the member limit of a group or channel.
 pub(crate) fn check_size(kind: ConversationKind, members: usize) -> Result<(), Refusal> {
     let is_channel = kind == ConversationKind::Channel;
     let (what, most) =
@@ -172,7 +173,7 @@ fn allowed<M>(
     roles: &BTreeMap<&UserId, Role>,
 ) -> Result<(), Refusal> {
     if !add.is_empty() && mine < Role::Admin {
-        return Err(Refusal::new(ErrorCode::Forbidden, "only admins and owners add members"));
+        return Err(Refusal::new(ErrorCode::Forbidden, "only admins and owners can add members"));
     }
     for user in remove.iter().filter(|user| **user != by) {
         match (mine, members.get(*user).map(role_of)) {
@@ -180,28 +181,29 @@ fn allowed<M>(
             (Role::Admin, _) => {
                 return Err(Refusal::new(
                     ErrorCode::Forbidden,
-                    "only owners remove admins and owners",
+                    "only owners can remove admins and owners",
                 ));
             }
             (Role::Member, _) => {
                 return Err(Refusal::new(
                     ErrorCode::Forbidden,
-                    "only admins and owners remove others",
+                    "only admins and owners can remove other members",
                 ));
             }
         }
     }
     for (user, role) in roles {
         match members.get(*user).map(role_of) {
-            // An addition gives this role anyway.
+            // New members get this role by default.
             None if add.contains(user) && *role == Role::Member => {}
             None if add.contains(user) => owner_only(mine)?,
             None => {
-                // First, or the refusal tells a reader who else is in a channel.
+                // Check the permission first, or the error would reveal a channel's members to a
+                // reader.
                 owner_only(mine)?;
                 return Err(Refusal::new(
                     ErrorCode::BadRequest,
-                    "gives a role to someone who is not a member",
+                    "cannot assign a role to a user who is not a member",
                 ));
             }
             Some(_) if *user == by && *role <= mine => {}
@@ -238,12 +240,15 @@ fn owner_only(mine: Role) -> Result<(), Refusal> {
     if mine == Role::Owner {
         Ok(())
     } else {
-        Err(Refusal::new(ErrorCode::Forbidden, "only owners give and take roles"))
+        Err(Refusal::new(ErrorCode::Forbidden, "only owners can grant and revoke roles"))
     }
 }
 
 fn contradiction() -> Refusal {
-    Refusal::new(ErrorCode::BadRequest, "names a user twice, with different wishes")
+    Refusal::new(
+        ErrorCode::BadRequest,
+        "the request contains conflicting changes for the same user",
+    )
 }
 
 pub(crate) fn not_a_member() -> Refusal {
@@ -264,7 +269,8 @@ mod tests {
         names.split_whitespace().map(user).collect()
     }
 
-    /// `ann` owns, `bob` administers, `cat` and `dan` are members.
+    /// Returns a group in which `ann` is the owner, `bob` is an admin, and `cat` and `dan` are
+    /// members.
     fn group() -> BTreeMap<UserId, Role> {
         [("ann", Role::Owner), ("bob", Role::Admin), ("cat", Role::Member), ("dan", Role::Member)]
             .map(|(name, role)| (user(name), role))
@@ -284,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_of_roles_holds() {
+    fn the_permission_table_is_enforced() {
         use Role::{Admin, Member, Owner};
         let forbidden = |asked: Result<_, ErrorCode>| assert_eq!(asked, Err(ErrorCode::Forbidden));
         let done =
@@ -312,13 +318,13 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_in_it_changes_nothing() {
+    fn a_non_member_cannot_change_the_members() {
         assert_eq!(ask("eve", "eve", "", &[]), Err(ErrorCode::NotAMember));
         assert_eq!(ask("eve", "", "eve", &[]), Err(ErrorCode::NotAMember));
     }
 
     #[test]
-    fn only_what_really_changes_is_said_and_sorted() {
+    fn only_effective_changes_are_reported_and_they_are_sorted() {
         let changed =
             ask("ann", "fay eve cat eve", "dan zed", &[("bob", Role::Admin), ("cat", Role::Admin)]);
         let changed = changed.unwrap().unwrap();
@@ -326,11 +332,15 @@ mod tests {
         assert_eq!(changed.removed, users("dan"));
         assert_eq!(changed.roles, [(user("cat"), Role::Admin)]);
         assert_eq!((changed.by, changed.head_seq), (user("ann"), 9));
-        assert_eq!(ask("ann", "cat", "zed", &[("bob", Role::Admin)]), Ok(None), "it is so already");
+        assert_eq!(
+            ask("ann", "cat", "zed", &[("bob", Role::Admin)]),
+            Ok(None),
+            "the request changes nothing"
+        );
     }
 
     #[test]
-    fn while_anyone_is_left_an_owner_is_left() {
+    fn a_non_empty_group_always_has_an_owner() {
         let bad = Err(ErrorCode::BadRequest);
         assert_eq!(ask("ann", "", "ann", &[]), bad);
         assert_eq!(ask("ann", "", "", &[("ann", Role::Member)]), bad);
@@ -341,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_owner_leaves_the_group_to_whoever_is_in_it_longest() {
+    fn the_longest_standing_admin_or_member_succeeds_the_last_owner() {
         let members = |list: &[(&str, Role, u64)]| -> BTreeMap<UserId, (Role, u64)> {
             list.iter().map(|&(name, role, seq)| (user(name), (role, seq))).collect()
         };
@@ -353,17 +363,21 @@ mod tests {
         };
         use Role::{Admin, Member, Owner};
         let group = [("ann", Owner, 1), ("bob", Member, 1), ("cat", Admin, 7), ("dan", Admin, 4)];
-        assert_eq!(heirs(&group, "ann"), [(user("dan"), Owner)], "an admin before a member");
+        assert_eq!(
+            heirs(&group, "ann"),
+            [(user("dan"), Owner)],
+            "an admin takes precedence over a member"
+        );
         assert_eq!(heirs(&group[..2], "ann"), [(user("bob"), Owner)]);
         assert_eq!(heirs(&group, "bob"), [], "an owner is left");
         assert_eq!(heirs(&[("ann", Owner, 1), ("eve", Owner, 2)], "ann"), []);
         assert_eq!(heirs(&group[..1], "ann"), [], "nobody is left");
-        let stranger = leave(Group, &members(&group), |member| *member, &user("eve"), 9);
-        assert_eq!(stranger.unwrap_err().code, ErrorCode::NotAMember);
+        let non_member = leave(Group, &members(&group), |member| *member, &user("eve"), 9);
+        assert_eq!(non_member.unwrap_err().code, ErrorCode::NotAMember);
     }
 
     #[test]
-    fn contradictions_and_strangers_are_refused() {
+    fn contradictory_requests_and_roles_for_non_members_are_rejected() {
         let bad = Err(ErrorCode::BadRequest);
         assert_eq!(ask("ann", "", "", &[]), bad);
         assert_eq!(ask("ann", "eve", "eve", &[]), bad);
@@ -373,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_and_a_group_have_their_limits() {
+    fn the_sizes_of_changes_and_groups_are_limited() {
         let many = (0..MEMBERS_PER_CHANGE + 1).map(|n| format!("u{n} ")).collect::<String>();
         assert_eq!(ask("ann", &many, "", &[]), Err(ErrorCode::TooLarge));
         let full: BTreeMap<_, _> =

@@ -1,10 +1,11 @@
-//! One conversation: its state, what a command does to it, and what a committed change makes of it.
+//! The state machine of one conversation: decides commands and applies the resulting changes.
 //!
-//! The shard's task holds one [`Conversation`] for each conversation in use. For every command it
-//! calls [`Conversation::decide`], puts the changes into the open frame and
-//! [`Conversation::apply`]s them at once, so that the next command is decided on top of them. That
-//! is speculation: **no answer, not even a refusal or a duplicate, leaves before everything decided
-//! before it is acknowledged.** When the term ends, all of it is thrown away.
+//! The shard's task holds a [`Conversation`] for each conversation in use. For every command it
+//! calls [`Conversation::decide`], adds the changes to the open frame and immediately calls
+//! [`Conversation::apply`], so that the next command is decided on top of them. This state is
+//! speculative: **no response, not even a rejection or a duplicate acknowledgement, may be sent
+//! until everything decided before it is acknowledged.** All speculative state is discarded when
+//! the term ends.
 
 mod amend;
 mod decide;
@@ -35,12 +36,12 @@ use wire::{
     ConversationId, ConversationKind, Epoch, ErrorCode, Position, ShardId, TenantId, UserId,
 };
 
-use crate::dedupe::{Dedupe, Seen, fingerprint_of_message};
+use crate::dedupe::{Dedupe, DedupeEntry, fingerprint_of_message};
 use crate::directory::PeopleIndex;
 use crate::inbox::{Inbox, Join};
 use crate::moving::Location;
 use crate::people::Person;
-use crate::receipts::Told;
+use crate::receipts::KnownCursors;
 use crate::roles;
 use crate::shard::Starts;
 use invites::Invites;
@@ -48,12 +49,12 @@ use settings::Settings;
 use table::Table;
 use targets::Targets;
 
-pub use amend::{Needed, check_amendment};
+pub use amend::{RequiredMessage, check_amendment};
 pub use draft::check_draft;
 pub use loaded::{LoadedConversation, LoadedSegment};
 pub use targets::LoadedMessage;
 
-/// A conversation as its owner knows it: everything committed, and what is in flight.
+/// A conversation's state at its shard owner, including both committed and in-flight changes.
 #[derive(Clone, Debug)]
 pub struct Conversation {
     id: ConversationId,
@@ -64,24 +65,24 @@ pub struct Conversation {
     head_ver: u64,
     last_epoch: Epoch,
     last_ts_ms: u64,
-    /// For a user stream. Shared with reads that are under way.
+    /// The inbox of a user stream. Shared with reads in progress.
     inbox: Arc<Inbox>,
-    /// For a user stream; and, in a direct conversation, who is kept apart.
+    /// The profile, settings and blocks of a user stream, or the blocks of a direct conversation.
     person: Person,
-    /// For a directory.
+    /// The index of a directory conversation.
     directory: PeopleIndex,
-    /// For a registry, and for a user stream.
+    /// The key-value table of a registry or user stream.
     table: Table,
     dedupe: Dedupe,
     targets: Targets,
-    receipts: Told,
+    receipts: KnownCursors,
     settings: Settings,
-    /// Pinned messages, the one pinned last at the end.
+    /// Seqs of the pinned messages, with the most recently pinned last.
     pins: Vec<u64>,
     invites: Invites,
 }
 
-/// What the conversation was created as.
+/// The attributes that a conversation was created with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     pub tenant: TenantId,
@@ -99,52 +100,55 @@ pub struct Member {
 /// The result of [`Conversation::replay`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replayed {
-    /// All of these changes count.
+    /// All of the changes were valid and have been applied.
     All,
-    /// The remaining changes do not count.
+    /// The remaining changes are invalid and were not applied.
     Cut,
-    /// The replay goes on when the starts of this shard are known, with the changes that follow on
-    /// the state.
+    /// The epoch starts of this shard are required. Load them and call `replay` again to apply the
+    /// remaining changes.
     Needs(ShardId),
 }
 
-/// What a command becomes.
+/// The result of deciding a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// These changes, in this order, into one frame. (More than one when a note founds a user
-    /// stream, or invites end with their maker.) The answer is [`Outcome::of`] the last.
+    /// Commit these changes, in order, in a single frame. The response is [`Outcome::of`] the last
+    /// one. There are several changes if a note creates a user stream, or if invites are revoked
+    /// because their creator is removed.
     Commit(Vec<Change>),
-    /// It was done before.
+    /// The command has already taken effect.
     Already(Outcome),
     Refuse(Refusal),
-    /// The conversation is in another shard, or on its way there. The answer waits for
-    /// [`crate::moving::Mover::may_tell`].
+    /// The conversation is in another shard or is moving there. The response must wait for
+    /// [`crate::moving::Mover::may_redirect`].
     Moved(Home),
-    /// To an accept-transfer: memory may be older than the last change in the other shard. Read the
-    /// conversation from the projections now, and [`Conversation::admit`] it.
+    /// For an accept-transfer command: the in-memory state may be older than the last change in the
+    /// source shard. Reload the conversation from the projections, then call
+    /// [`Conversation::admit`].
     NeedsReload,
 }
 
-/// What the answer will be. [`Conversation::answer`] makes it, from the state right then.
+/// The kind of response to a command. [`Conversation::answer`] builds the response from the state
+/// at the time of that call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// To a send, or a change of a message.
+    /// Response to a send or an amendment.
     Ack(Ack),
-    /// To a creation, or a change of members or settings.
+    /// Response to a creation, a membership change or a settings change.
     View { created: bool },
-    /// To a note, and where nothing is to be said.
+    /// Response to a note, or to any other command that returns no data.
     Noted,
-    /// To a new invite link.
+    /// Response to the creation of an invite link.
     Invited { expires_at_ms: u64 },
-    /// To a change of the profile.
+    /// Response to a profile change.
     Person,
-    /// To a block, or its end.
+    /// Response to blocking or unblocking a user.
     Blocked(Option<StreamPosition>),
-    /// To what a user wants of a conversation.
+    /// Response to a change of a user's settings for a conversation.
     Configured(ConversationId),
-    /// To a move.
+    /// Response to a move.
     Moving(Home),
-    /// To an offer to take it in.
+    /// Response to a transfer offer.
     TransferAccepted,
 }
 
@@ -153,7 +157,7 @@ impl Outcome {
         Self::Ack(Ack { seq, epoch, ts_ms, duplicate: false, ver })
     }
 
-    /// The answer to the command whose effect this change is.
+    /// Returns the outcome of the command that produced `change`.
     #[must_use]
     pub fn of(change: &Change) -> Self {
         match &change.event {
@@ -185,8 +189,8 @@ impl Outcome {
     }
 }
 
-/// A change that does not follow on the state: a change in between was lost, or the state was
-/// loaded too early.
+/// The error returned for a change that does not directly follow the current state. Either an
+/// intermediate change was lost, or the state was loaded too early.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{conversation}: ver {found} after ver {head}")]
 pub struct Gap {
@@ -198,7 +202,7 @@ pub struct Gap {
 }
 
 impl Conversation {
-    /// A conversation of which nothing is committed.
+    /// Creates a conversation with no committed changes.
     #[must_use]
     pub fn empty(id: ConversationId) -> Self {
         Self {
@@ -216,7 +220,7 @@ impl Conversation {
             table: Table::default(),
             dedupe: Dedupe::complete(),
             targets: Targets::default(),
-            receipts: Told::default(),
+            receipts: KnownCursors::default(),
             settings: Settings::load(id.kind, Vec::new()),
             pins: Vec::new(),
             invites: Invites::default(),
@@ -229,7 +233,7 @@ impl Conversation {
         let Some(head) = rows.head else { return Self::empty(id) };
         let members = LoadedSegment { members: rows.members, roles: rows.roles }.present();
         let head_seq = rows.last_message.map_or(0, |last| last.seq);
-        // Nothing was ever sent, so what is not in memory was never sent either.
+        // A conversation without messages has no sends in the store, so the cache is complete.
         let dedupe = if head_seq == 0 { Dedupe::complete() } else { Dedupe::partial() };
         Self {
             id,
@@ -248,23 +252,24 @@ impl Conversation {
             table: Table::load(rows.entries.into_iter().map(|row| row.stored)),
             dedupe,
             targets: Targets::default(),
-            receipts: Told::default(),
+            receipts: KnownCursors::default(),
             settings: Settings::load(id.kind, rows.settings),
             pins: rows.pins.map(|row| row.pins).unwrap_or_default(),
             invites: Invites::load(rows.invites),
         }
     }
 
-    /// Adds members to a channel that is being loaded. It decides nothing before it has them all.
+    /// Adds a segment of members to a channel that is being loaded. No command may be decided until
+    /// all segments are loaded.
     pub fn load_segment(&mut self, segment: LoadedSegment) {
         self.members.extend(segment.present());
     }
 
-    /// What these changes make of a conversation. They follow on `self` without a hole, and each
-    /// counts by the starts of the shard that decided it.
+    /// Applies changes that follow the current state without gaps, validating each against the
+    /// epoch starts of the shard that sequenced it.
     ///
-    /// For single-region durability. A change that was lost with a region stands after all that
-    /// count: whatever was decided later in its place has the same `ver` and a higher stamp.
+    /// Used for single-region durability. Changes that were lost with a region come after all valid
+    /// ones, because any change that replaced one has the same `ver` and a higher stamp.
     pub fn replay(
         &mut self,
         changes: &[(Position, Recorded)],
@@ -287,10 +292,10 @@ impl Conversation {
         Replayed::All
     }
 
-    /// Takes a change that was decided, or is replayed. A change that it already has is ignored.
+    /// Applies a decided or replayed change. Ignores a change that has already been applied.
     ///
     /// # Errors
-    /// When there is a gap before it. The state stays as it was.
+    /// Fails without modifying the state if there is a gap before the change.
     pub fn apply(&mut self, change: &Change, at: Position) -> Result<(), Gap> {
         if change.ver <= self.head_ver {
             return Ok(());
@@ -314,7 +319,7 @@ impl Conversation {
             }
             Event::Active(active) => {
                 let inbox = Arc::make_mut(&mut self.inbox);
-                active.conversations.iter().for_each(|told| inbox.note(told));
+                active.conversations.iter().for_each(|reported| inbox.note(reported));
             }
             Event::MovedOut(out) => self.location = Location::left(change, out),
             Event::MovedIn(moved) => self.location = Location::came(moved),
@@ -341,7 +346,7 @@ impl Conversation {
             }
             Event::Listed(listed) => self.directory.list(listed),
             Event::Stored(stored) => self.table.apply(stored.clone()),
-            // From a newer node: it counts, whatever it is.
+            // An event from a newer node still advances `ver`.
             Event::Unknown(_) => {}
         }
         Ok(())
@@ -368,11 +373,11 @@ impl Conversation {
         }
     }
 
-    /// What a retry of the request behind this change is answered.
+    /// Records the dedupe entry used to respond to a retry of the request that produced `change`.
     fn remember(&mut self, change: &Change, (seq, fingerprint): (u64, u64), at: Position) {
         let Change { epoch, ts_ms, ver, .. } = *change;
         if let Some((user, client_msg_id)) = change.event.request() {
-            let seen = Seen { seq, epoch, ts_ms, fingerprint, at, ver };
+            let seen = DedupeEntry { seq, epoch, ts_ms, fingerprint, at, ver };
             self.dedupe.remember(user, client_msg_id, seen);
         }
     }
@@ -395,12 +400,12 @@ impl Conversation {
         }
     }
 
-    /// Whether this user of this tenant may read it. A user may read their own stream even before
-    /// anything is in it.
+    /// Checks that a user of a tenant may read the conversation. A user may read their own stream
+    /// even while it is empty.
     ///
     /// # Errors
-    /// `not_found` when nothing is there, or it is another tenant's or another user's stream;
-    /// `not_a_member`.
+    /// Returns `not_found` if the conversation does not exist, belongs to another tenant, or is
+    /// another user's stream. Returns `not_a_member` if the user is not a member.
     pub fn readable_by(&self, tenant: &TenantId, user: &UserId) -> Result<(), Refusal> {
         if self.id.kind == ConversationKind::User {
             let own = self.id.unique == ConversationId::user_key(tenant, user);
@@ -414,10 +419,10 @@ impl Conversation {
         self.facts.as_ref().filter(|facts| facts.tenant == *tenant).ok_or_else(not_found)
     }
 
-    /// Whether the owner of this shard answers for it.
+    /// Checks that the owner of `shard` serves the conversation.
     ///
     /// # Errors
-    /// The home that it has, or is on its way to.
+    /// Returns the home that the conversation is in or is moving to.
     pub fn served_from(&self, shard: ShardId) -> Result<(), Home> {
         if self.location.serves(shard) { Ok(()) } else { Err(self.location.placement) }
     }
@@ -427,10 +432,10 @@ impl Conversation {
         &self.location
     }
 
-    /// Whether what the store remembers of a send is of a frame that counts (R4). `starts` are
-    /// those of its present shard.
+    /// Returns whether a dedupe entry from the store belongs to a valid frame (R4). `starts`
+    /// belongs to the conversation's current shard.
     #[must_use]
-    pub fn counts(&self, seen: &Seen, starts: &Starts) -> bool {
+    pub fn counts(&self, seen: &DedupeEntry, starts: &Starts) -> bool {
         self.location.counts(seen, starts)
     }
 }

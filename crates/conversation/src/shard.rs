@@ -1,16 +1,17 @@
-//! The shard's protocol (DESIGN 3.1, 3.2) as state machines without I/O: each says what to do next
-//! and is told the result.
+//! The shard ownership protocol (docs/internals/design-rules.md), as state machines without I/O. Each returns the
+//! next operation to perform, and the driver passes back the result.
 //!
-//! A core that should own a shard drives a [`takeover::Takeover`] to a [`Term`], makes an
-//! [`owner::Owner`] of it, and serves until it is stopped. Owners exchange no messages. The
-//! conditional writes of the [`lease`] decide who may write; the fence tells an old owner that its
-//! term is over. No clock is trusted, except where a zone or a durability class asks for the timed
-//! lease of a process ([`core_lease`]): [`renewal`] keeps it alive, and a claimant revokes it.
-//! [`salvage`] brings back what a takeover left behind in a lost region.
+//! A core that should own a shard drives a [`takeover::Takeover`] until it yields a [`Term`],
+//! creates an [`owner::Owner`] from it, and serves until it is stopped. Owners exchange no
+//! messages. Conditional writes to the [`lease`] decide which core may write, and an old owner
+//! learns from the fence that its term has ended. The protocol does not rely on clocks, unless a
+//! zone or durability class requires a timed lease per process ([`core_lease`]), which [`renewal`]
+//! keeps alive and a claimant revokes. [`salvage`] recovers the rows that a takeover left behind in
+//! a lost region.
 //!
-//! **Marks** (checkpoint, committed, a consumer's cursor) are [`Position`](wire::Position)s and
-//! *exclusive*: in the term `epoch`, `(epoch, slot)` means "everything before `slot`". They order
-//! by (epoch, slot).
+//! **Marks** (the checkpoint, the committed mark and consumer cursors) are *exclusive*
+//! [`Position`](wire::Position)s: `(epoch, slot)` means "everything before `slot`" in the term
+//! `epoch`. They are ordered by (epoch, slot).
 
 pub mod core_lease;
 pub mod lease;

@@ -1,31 +1,33 @@
-//! How far the log of a shard may be trimmed: up to what everyone has read ([`Readers`]), and of
-//! that only what is old ([`Search`]).
+//! Determines how far a shard's log may be trimmed. Only rows that all readers have passed
+//! ([`Readers`]) and that are old enough ([`Search`]) may be removed.
 //!
-//! A row that is gone looks like a hole, and a takeover ends the log at a hole. So none may go that
-//! a takeover could still read, in whichever region. The positions that a takeover starts from must
-//! be on disk at their quorum before the trim is written; a mark that was merely read need not be.
+//! A trimmed row is indistinguishable from a gap, and a takeover ends the log at the first gap. No
+//! row may therefore be removed while a takeover in any region could still read it. The positions
+//! from which a takeover starts must be durable at their quorum before the trim is written. Having
+//! read a mark does not guarantee that.
 
 use wire::Slot;
 
 use crate::shard::Fork;
 
-/// How far everyone has come who reads the log of a shard. All slots are exclusive.
+/// The positions of all readers of a shard's log. All slots are exclusive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Readers {
-    /// A takeover inside the region, or of a multi-region shard, starts here.
+    /// The slot at which a takeover starts within the same region, or for a multi-region shard.
     pub checkpoint: Slot,
-    /// For single-region shards, the follower of each region of the zone, the serving one too: a
-    /// takeover by that region starts here.
+    /// For single-region shards, the position of the follower in each region of the zone, including
+    /// the serving region. A takeover by that region starts there.
     pub followers: Vec<Slot>,
-    /// The cursor of each consumer. One that has none has read nothing.
+    /// The cursor of each consumer. A consumer without a stored cursor has read nothing.
     pub consumers: Vec<Slot>,
-    /// The region that a fork left behind still has rows from there on that nobody else has.
+    /// The open forks. From a fork's start on, the previous region has rows that exist nowhere
+    /// else.
     pub forks: Vec<Fork>,
 }
 
 impl Readers {
-    /// The slot before which nobody needs the log. The last row that everyone has read stays: its
-    /// time tells how fresh a follower is.
+    /// Returns the slot before which no reader needs the log. The last row that all readers have
+    /// passed is kept, because its timestamp shows how up to date a follower is.
     #[must_use]
     pub fn passed(&self) -> Slot {
         let Self { checkpoint, followers, consumers, forks } = self;
@@ -35,29 +37,29 @@ impl Readers {
     }
 }
 
-/// Finds the first row that is not old, by halves: the times of rows do not fall.
+/// A binary search for the first row that is too recent to trim. Row timestamps never decrease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Search {
-    /// Every row before it is old.
+    /// Every row before this slot is old enough to trim.
     old: Slot,
-    /// No row from here on may go.
+    /// No row from this slot on may be trimmed.
     end: Slot,
 }
 
 impl Search {
-    /// Among the slots from `trimmed` to before `passed`.
+    /// Creates a search over the slots `trimmed..passed`.
     #[must_use]
     pub fn new(trimmed: Slot, passed: Slot) -> Self {
         Self { old: trimmed, end: passed.max(trimmed) }
     }
 
-    /// The slot whose row to look at; none when the search is over.
+    /// Returns the next slot to examine, or `None` if the search is complete.
     #[must_use]
     pub fn next(&self) -> Option<Slot> {
         (self.old < self.end).then(|| Slot(self.old.0 + (self.end.0 - self.old.0) / 2))
     }
 
-    /// Whether the row of that slot is old.
+    /// Records whether the row at `slot` is old enough to trim.
     pub fn on(&mut self, slot: Slot, is_old: bool) {
         if is_old {
             self.old = self.old.max(slot.next());
@@ -66,7 +68,7 @@ impl Search {
         }
     }
 
-    /// The slot before which the log may be trimmed, as far as is known.
+    /// Returns the slot before which the log may be trimmed, based on the rows examined so far.
     #[must_use]
     pub fn found(&self) -> Slot {
         self.old
@@ -86,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_who_still_reads_the_log_is_passed() {
+    fn the_log_is_never_trimmed_past_any_reader() {
         let all = Readers {
             checkpoint: Slot(100),
             followers: vec![Slot(100), Slot(100)],
@@ -107,7 +109,8 @@ mod tests {
         assert_eq!(Readers::default().passed(), Slot(0));
     }
 
-    /// Trims by these times of rows, and returns where and after how many looks.
+    /// Runs a search over rows with these timestamps. Returns the slot found and the number of rows
+    /// examined.
     fn trimmed(from: u64, passed: u64, times: &[u64], keep_since: u64) -> (u64, usize) {
         let mut search = Search::new(Slot(from), Slot(passed));
         let mut looks = 0;
@@ -119,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn exactly_the_old_rows_go_whatever_was_trimmed_before() {
+    fn exactly_the_old_rows_are_trimmed_regardless_of_earlier_trims() {
         let times: Vec<u64> = (0..200).map(|slot| slot / 3).collect();
         for passed in 0..200 {
             for keep_since in 0..70 {
@@ -127,10 +130,10 @@ mod tests {
                 for from in [0, passed / 2, passed] {
                     let (found, looks) = trimmed(from, passed, &times, keep_since);
                     assert_eq!(found, old.clamp(from, passed), "{from} {passed} {keep_since}");
-                    assert!(looks <= 9, "{looks} looks");
+                    assert!(looks <= 9, "examined {looks} rows");
                 }
             }
         }
-        assert_eq!(trimmed(9, 3, &times, 70), (9, 0), "the marks read may be older ones");
+        assert_eq!(trimmed(9, 3, &times, 70), (9, 0), "the marks that were read may be stale");
     }
 }

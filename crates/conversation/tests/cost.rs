@@ -1,9 +1,9 @@
-//! A guard against a slower message that reads no clock: valgrind counts the instructions and the
-//! allocations of one fixed path, on one thread.
+//! A performance regression test that does not depend on timing. Valgrind counts the instructions
+//! and allocations of one fixed code path on a single thread.
 //!
-//! The path is all that the rules do for a message: its JSON is parsed, crosses the mesh, is decided,
-//! logged and projected, comes back in the feed, and is printed. Tasks, sockets and the store are
-//! not on it; `hearth bench throughput` measures those.
+//! The path covers all the logic that runs for a message: parsing its JSON, encoding it for the
+//! mesh, deciding, logging and projecting it, reading it from the feed, and serializing it for
+//! clients. Tasks, sockets and the store are excluded; `hearth bench throughput` measures those.
 
 #![allow(clippy::unwrap_used)]
 
@@ -25,12 +25,13 @@ use wire::{
     ConversationId, ConversationKind, Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId,
 };
 
-/// Of one message in the test build on x86-64: what was counted, and how much more may be. Another
-/// compiler or processor moves the instructions. When a change is worth its cost, write the new count.
+/// Baseline per message in the test build on x86-64, and the allowed relative increase. The
+/// instruction count varies with the compiler and processor. Update the baseline when a change
+/// justifies its cost.
 const INSTRUCTIONS: (f64, f64) = (110_000.0, 0.25);
 const ALLOCATIONS: (f64, f64) = (58.8, 0.05);
 
-/// Set in the process that valgrind counts: how many frames it commits.
+/// Set in the child process that valgrind measures, to the number of frames to commit.
 const FRAMES_VARIABLE: &str = "HEARTH_COST_FRAMES";
 const FRAMES: u64 = 50;
 const MESSAGES_PER_FRAME: u64 = 16;
@@ -41,23 +42,30 @@ fn a_message_costs_no_more_instructions_and_allocations_than_it_did() {
     if let Ok(frames) = std::env::var(FRAMES_VARIABLE) {
         return commit(frames.parse().unwrap());
     }
-    // The difference of two runs leaves out the start of the process.
+    // Subtracting one run from the other cancels out the cost of process startup.
     let Some((short, long)) = counts(FRAMES).zip(counts(2 * FRAMES)) else {
-        assert!(std::env::var_os("HEARTH_CI").is_none(), "nothing may be skipped in CI: valgrind");
-        // Past the harness, which swallows what a passing test prints.
-        return writeln!(std::io::stderr(), "SKIPPED: the cost of a message needs valgrind")
-            .unwrap();
+        assert!(std::env::var_os("HEARTH_CI").is_none(), "valgrind is required in CI");
+        // Write directly to stderr, because the test harness captures the output of passing tests.
+        return writeln!(
+            std::io::stderr(),
+            "SKIPPED: measuring the cost of a message requires valgrind"
+        )
+        .unwrap();
     };
     let limits = [("instructions", INSTRUCTIONS), ("allocations", ALLOCATIONS)];
     let each = [0, 1].map(|at| (long[at] - short[at]) / (FRAMES * MESSAGES_PER_FRAME) as f64);
-    println!("a message: {:.0} instructions, {:.1} allocations", each[0], each[1]);
+    println!("per message: {:.0} instructions, {:.1} allocations", each[0], each[1]);
     for (each, (what, (known, margin))) in each.into_iter().zip(limits) {
         assert!(each > 0.0, "no {what} were counted");
-        assert!(each <= known * (1.0 + margin), "{each:.1} {what} a message; it was {known}");
+        assert!(
+            each <= known * (1.0 + margin),
+            "{each:.1} {what} per message; the baseline is {known}"
+        );
     }
 }
 
-/// Instructions and allocations of a process that commits so many frames; none without valgrind.
+/// Counts the instructions and allocations of a process that commits `frames` frames. Returns
+/// `None` if valgrind is not installed.
 fn counts(frames: u64) -> Option<[f64; 2]> {
     let count = |options: &[&str], label: &str| {
         let mut valgrind = Command::new("valgrind");
@@ -84,7 +92,7 @@ fn commit(frames: u64) {
     let mut group = Conversation::empty(id);
     let mut decide = |command, slot| {
         let Decision::Commit(changes) = group.decide(context, &actor, command, None) else {
-            panic!("it was not committed")
+            panic!("the command was not committed")
         };
         changes.iter().for_each(|change| group.apply(change, Position { epoch, slot }).unwrap());
         changes.into_iter().map(Recorded::from)
@@ -98,26 +106,26 @@ fn commit(frames: u64) {
         black_box((frame.to_bytes(), project(&frame)));
         for fed in frame.changes.iter().map(|it| Recorded::from_bytes(it.bytes().clone()).unwrap())
         {
-            let Event::Message(message) = &fed.event else { panic!("it is no message") };
+            let Event::Message(message) = &fed.event else { panic!("expected a message event") };
             let payload = MessagePayload::new(&fed, message);
             black_box(Envelope::of_change(&fed, "message.new", payload).to_json());
         }
     }
 }
 
-/// A client's frame, as the owner gets it.
+/// Builds a client's send frame and converts it to the command that the owner receives.
 fn sent(id: ConversationId, actor: &Actor, name: &str) -> wire::command::Command {
     let body = "x".repeat(256);
     let text = format!(
         r#"{{"type":"message.send","conversation_id":"{id}","client_msg_id":"{name}","payload":{{"body":"{body}"}}}}"#
     );
     let RequestBody::Send { conversation, draft } = Request::parse(&text).unwrap().body else {
-        panic!("it is no send")
+        panic!("expected a send request")
     };
     let (actor, command) = (actor.clone(), UserCommand::Send(draft).into());
     let bytes = ToOwner::Command { rid: 2, actor, conversation, command }.to_bytes();
     let ToOwner::Command { command, .. } = ToOwner::from_bytes(&bytes).unwrap() else {
-        panic!("it is no command")
+        panic!("expected a command frame")
     };
     command
 }

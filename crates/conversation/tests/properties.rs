@@ -1,5 +1,5 @@
-//! What holds for every history of commands: random ones are run as an owner runs them, and then
-//! looked at from the log.
+//! Property tests. Random command histories are executed as an owner would execute them, and the
+//! resulting log is then checked.
 
 #![allow(clippy::unwrap_used)]
 
@@ -21,7 +21,7 @@ use wire::{
     TenantId, UserId, ZoneId,
 };
 
-/// All are born in the first.
+/// Returns shard number `n`. All conversations are created in shard 0.
 fn shard(n: u16) -> ShardId {
     ShardId { zone: ZoneId(1), home: RegionId(1 + n), durability: Durability::MultiRegion, n }
 }
@@ -83,7 +83,7 @@ fn setting() -> impl Strategy<Value = Setting> {
     ]
 }
 
-/// What the members of a group agree on, and whom they let in.
+/// Generates commands that change a group's settings or manage and use its invites.
 fn agreement() -> impl Strategy<Value = UserCommand> {
     let key = || (0..3u8).prop_map(|n| [n; 16]);
     prop_oneof![
@@ -97,7 +97,7 @@ fn agreement() -> impl Strategy<Value = UserCommand> {
     ]
 }
 
-/// A command to the group, or (the notes) to the stream of user 0.
+/// Generates a command for the group, or a note for the stream of user 0.
 fn command() -> impl Strategy<Value = (u8, Command)> {
     let change =
         (users(), users(), proptest::collection::vec(((0..5u8).prop_map(user), role()), 0..2));
@@ -132,9 +132,9 @@ fn command() -> impl Strategy<Value = (u8, Command)> {
     (0..4u8, command)
 }
 
-/// Both conversations after a history, and its log: frames of up to three commands each, with a
-/// takeover now and then. The group moves between two shards, of which one is far ahead in epochs
-/// and the other in slots and in time.
+/// The state of both conversations after a history, and the resulting log. Frames hold up to three
+/// commands, and takeovers occur periodically. The group moves between two shards, one of which is
+/// far ahead in epochs and the other in slots and time.
 struct Run {
     states: [Conversation; 2],
     frames: Vec<LogFrame>,
@@ -188,7 +188,8 @@ fn run(commands: Vec<(u8, Command)>) -> Run {
 
 impl Run {
     fn commit(&mut self, index: usize, moment: DecisionContext<'_>, changes: Vec<Change>) {
-        // Slots tell the shards apart, and so tell whether the last frame can take more.
+        // The shards use separate slot ranges, so the slot shows whether the last frame belongs to
+        // this shard and can be extended.
         let base = if moment.shard.n == 0 { 0 } else { 500 };
         let fits = |frame: &&mut LogFrame| {
             frame.epoch == moment.epoch
@@ -215,7 +216,8 @@ impl Run {
         }
     }
 
-    /// What has left one shard arrives in the other, where it is made from its projections.
+    /// Completes a pending move: the destination shard loads the group from its projections and
+    /// accepts it.
     fn take_in(&mut self, n: u64) {
         let group = &self.states[0];
         let location = group.location();
@@ -244,16 +246,16 @@ fn replay(state: &mut Conversation, frames: &[LogFrame]) {
     }
 }
 
-/// What two states that are the same show, and what a stranger gets who has an invite. (Memory of
-/// sends is compared by asking.)
+/// Returns the observable state, including the result of a non-member joining with each invite key.
+/// Dedupe state is compared separately, through retries.
 fn shown(state: &Conversation) -> impl PartialEq + std::fmt::Debug {
     let view = state.view(RegionId(1), None, None);
     let starts = Starts::default();
     let moment = moment(state.location().placement.shard, 30, &starts);
-    let stranger = Actor { tenant: tenant(), user: user(9), device: None };
+    let outsider = Actor { tenant: tenant(), user: user(9), device: None };
     let join = |n| {
         let command = UserCommand::Join { key: [n; 16] };
-        state.decide(moment, &stranger, command, None)
+        state.decide(moment, &outsider, command, None)
     };
     (
         view,
@@ -265,7 +267,7 @@ fn shown(state: &Conversation) -> impl PartialEq + std::fmt::Debug {
     )
 }
 
-/// Last write wins for each row, by stamp.
+/// An in-memory store in which the row with the highest stamp wins.
 #[derive(Default, Clone, PartialEq, Debug)]
 struct Table(HashMap<RowId, StampedRow>);
 
@@ -294,7 +296,7 @@ fn history() -> impl Strategy<Value = Vec<(u8, Command)>> {
     proptest::collection::vec(command(), 0..60)
 }
 
-/// A message of this epoch and slot, by a clock that says what it likes.
+/// Returns a frame with one message at the given epoch and slot, with an arbitrary timestamp.
 fn message(epoch: u64, slot: u64, ts_ms: u64, seq: u64, body: &str) -> LogFrame {
     let event = Event::Message(wire::change::Message {
         seq,
@@ -317,9 +319,10 @@ fn message(epoch: u64, slot: u64, ts_ms: u64, seq: u64, body: &str) -> LogFrame 
     }
 }
 
-/// A zombie gathered frames, and projects them after the next term has projected its own.
+/// A zombie owner has batched some frames and projects them after the next term has projected its
+/// own.
 #[test]
-fn a_late_batch_of_a_lost_term_wins_nowhere() {
+fn a_late_batch_from_a_lost_term_overwrites_nothing() {
     let lost = [message(1, 8, 8_000, 4, "lost"), message(1, 9, 9_000, 5, "lost")];
     let kept = [message(2, 3, 900, 4, "kept"), message(2, 4, 1_000, 5, "kept")];
     let mut kept_alone = Table::default();
@@ -332,8 +335,8 @@ fn a_late_batch_of_a_lost_term_wins_nowhere() {
 
 #[test]
 fn a_late_projection_of_a_lost_term_never_wins() {
-    // Epoch 1 wrote slot 9 and lost it to a fork; epoch 2 started at slot 4. The clock of the lost
-    // one was ahead.
+    // Epoch 1 wrote slot 9 and lost it in a fork, and epoch 2 started at slot 4. The clock of epoch
+    // 1 was ahead.
     let (lost, kept) = (message(1, 9, 9_000, 5, "lost"), message(2, 4, 1_000, 5, "kept"));
     for order in [[&lost, &kept], [&kept, &lost]] {
         let mut table = Table::default();
@@ -346,7 +349,7 @@ fn a_late_projection_of_a_lost_term_never_wins() {
 
 proptest! {
     #[test]
-    fn numbers_are_dense_and_no_send_counts_twice(commands in history()) {
+    fn numbers_have_no_gaps_and_no_send_is_committed_twice(commands in history()) {
         let run = run(commands);
         let mut sends = HashMap::new();
         for state in &run.states {
@@ -378,7 +381,7 @@ proptest! {
         for state in &run.states {
             let mut replayed = Conversation::empty(state.id());
             replay(&mut replayed, &run.frames[..cut]);
-            // Replayed again, and on: what it has it passes over.
+            // Replay the rest with an overlap. Changes that were already applied are skipped.
             replay(&mut replayed, &run.frames[cut.saturating_sub(overlap)..]);
             prop_assert_eq!(shown(&replayed), shown(state));
         }
@@ -398,7 +401,7 @@ proptest! {
     }
 
     #[test]
-    fn a_projection_is_the_same_in_whatever_order_and_however_often(
+    fn projection_is_idempotent_and_independent_of_order(
         commands in history(),
         picks in proptest::collection::vec(any::<proptest::sample::Index>(), 0..40),
     ) {
@@ -417,7 +420,7 @@ proptest! {
     }
 
     #[test]
-    fn frames_projected_together_mean_the_same_and_write_no_row_twice(
+    fn projecting_frames_together_is_equivalent_and_writes_no_row_twice(
         commands in history(),
         sizes in proptest::collection::vec(1..9usize, 1..20),
     ) {
@@ -433,7 +436,7 @@ proptest! {
             batches.push(project_all(batch));
             left = rest;
         }
-        // Batches overlap: the newest may be written first.
+        // Batches are written concurrently, so the newest may be written first.
         for rows in batches.into_iter().rev() {
             let rewritten = rows.iter().filter(|row| !row.id.kind.is_write_once());
             let ids: HashSet<_> = rewritten.clone().map(|row| row.id.clone()).collect();
@@ -482,7 +485,7 @@ proptest! {
     }
 
     #[test]
-    fn frames_survive_their_bytes(commands in history()) {
+    fn frames_round_trip_through_their_encoding(commands in history()) {
         for frame in run(commands).frames {
             let bytes = frame.to_bytes();
             prop_assert!(bytes.len() <= FRAME_OVERHEAD_BYTES + frame.changes.iter().map(change_bytes).sum::<usize>());
@@ -491,7 +494,7 @@ proptest! {
     }
 
     #[test]
-    fn garbage_is_never_a_frame_and_never_a_panic(
+    fn decoding_arbitrary_bytes_as_a_frame_never_panics(
         mut bytes in proptest::collection::vec(any::<u8>(), 0..200),
         versioned in any::<bool>(),
     ) {
@@ -502,7 +505,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_frame_is_never_a_panic(commands in history(), at in any::<proptest::sample::Index>(), to in any::<u8>()) {
+    fn decoding_a_corrupted_frame_never_panics(commands in history(), at in any::<proptest::sample::Index>(), to in any::<u8>()) {
         for frame in run(commands).frames {
             let mut bytes = frame.to_bytes().to_vec();
             let at = at.index(bytes.len());

@@ -1,5 +1,5 @@
-//! The command line. What clap refuses ends with exit code 2, what fails later with 1 and one line
-//! on stderr.
+//! Parses and dispatches the command line. Invalid arguments give exit code 2. A later failure
+//! gives exit code 1 and one line on stderr.
 
 #[cfg(test)]
 mod reference;
@@ -52,13 +52,13 @@ enum Command {
     Admin(admin::Options),
 }
 
-/// Reads the command line. Prints help, or in one line what is wrong; then the program ends with
-/// the code.
+/// Parses the command line. For a help request or invalid arguments, prints the help or a one-line
+/// error and returns the exit code.
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, ExitCode> {
     Cli::try_parse_from(args).map_err(|error| {
         let code = if error.exit_code() == 0 { ExitCode::SUCCESS } else { ExitCode::from(2) };
         if is_help(&error) {
-            // A reader that went away has seen enough.
+            // Ignore a closed pipe.
             let _ = error.print();
         } else {
             out::note(format_args!("hearth: {}", one_line(&error)));
@@ -73,24 +73,24 @@ fn is_help(error: &clap::Error) -> bool {
         || error.kind() == help
 }
 
-/// clap's words without its paragraphs.
+/// Condenses clap's multi-paragraph error message into one line.
 fn one_line(error: &clap::Error) -> String {
     let text = error.render().to_string();
     let lines = text
         .lines()
         .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more"));
     let words: Vec<_> = lines.map(str::trim).filter(|line| !line.is_empty()).collect();
-    let said = words.join(" ");
+    let error_text = words.join(" ");
     let usage = text.lines().find_map(|line| line.strip_prefix("Usage: "));
     let usage = usage.map(|usage| format!("; usage: {usage}")).unwrap_or_default();
-    format!("{}{usage}", said.strip_prefix("error: ").unwrap_or(&said))
+    format!("{}{usage}", error_text.strip_prefix("error: ").unwrap_or(&error_text))
 }
 
 impl Cli {
-    /// Does it.
+    /// Runs the selected command.
     ///
     /// # Errors
-    /// When it could not do what the command says.
+    /// Returns the command's error.
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self.command {
             Command::Up(options) => local_mesh::run(options),
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_use_ends_with_2() {
+    fn invalid_arguments_exit_with_code_2() {
         let wrong: [&[&str]; 29] = [
             &[],
             &["nonsense"],
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_in_one_line() {
+    fn a_usage_error_is_one_line() {
         for args in [
             &["hearth", "region", "kill"][..],
             &["hearth", "regoin"],
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn right_use_is_understood() {
+    fn valid_arguments_are_accepted() {
         let right: [&[&str]; 17] = [
             &["sim", "run", "region-loss", "--seed", "7"],
             &["sim", "--help"],
@@ -216,7 +216,7 @@ mod tests {
             let path = format!("{path} {}", command.get_name());
             let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
             assert!(help.contains("hearth "), "{path} --help shows no example");
-            assert!(command.get_about().is_some(), "{path} does not say what it is for");
+            assert!(command.get_about().is_some(), "{path} has no description");
             command.get_subcommands().for_each(|command| check(command, &path));
         }
         Cli::command().debug_assert();

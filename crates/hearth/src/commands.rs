@@ -1,5 +1,5 @@
-//! One module for each command: it parses its options, does one thing, and answers in lines that
-//! people or programs (`--json`) read.
+//! One module per command. Each defines its options, performs one operation, and prints the result
+//! as text or, with `--json`, as JSON.
 
 pub(crate) mod admin;
 pub(crate) mod check;

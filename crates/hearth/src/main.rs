@@ -19,7 +19,8 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(code) => return code,
     };
-    // Each session is a file, and the usual soft limit is 1,024. Where this fails, that one holds.
+    // Each session needs a file descriptor, and the usual soft limit is 1,024. If raising the limit
+    // fails, continue with the current one.
     let _ = rlimit::increase_nofile_limit(u64::MAX);
     match cli.run() {
         Ok(()) => ExitCode::SUCCESS,

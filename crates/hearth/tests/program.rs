@@ -1,5 +1,5 @@
-//! The program itself, as a process: exit codes and streams. The stories in `tests/` use everything
-//! that it does.
+//! Tests the exit codes and output streams of the `hearth` executable. The end-to-end tests in
+//! `tests/` cover its commands.
 
 #![allow(clippy::unwrap_used)]
 
@@ -20,7 +20,7 @@ fn help_and_version_go_to_stdout_and_succeed() {
 }
 
 #[test]
-fn an_unknown_command_is_refused_in_one_line_with_exit_code_2() {
+fn an_unknown_command_is_rejected_in_one_line_with_exit_code_2() {
     let output = hearth(&["juggle"]);
     assert_eq!(output.status.code(), Some(2));
     assert!(output.stdout.is_empty());

@@ -1,16 +1,16 @@
-//! Requests that wait for one shard, fair to those who ask: deficit round robin over groups, and in
-//! each over its members. An edge and the owner of the shard each have one.
+//! A fair queue for the requests to one shard: two-level deficit round robin over groups and,
+//! within each group, over its members. Edges and the shard owner each have one.
 //!
-//! In each round a group may have [`QUANTUM_BYTES`] served, and in it a member as much. So whoever
-//! asks for much waits behind themselves. The requests of one member stay in their order, so a retry
-//! never overtakes what it repeats.
+//! In each round a group is served up to [`QUANTUM_BYTES`], and so is each member within a group. A
+//! member that sends many requests therefore delays only its own. Each member's requests stay in
+//! order, so a retry never overtakes the original request.
 
 use std::collections::{BTreeMap, VecDeque};
 
-/// What a group, and a member of it, may have served in one round.
+/// Bytes that a group, or a member within a group, may be served per round.
 const QUANTUM_BYTES: usize = 16 * 1024;
 
-/// Items of members `M` in groups `G`: users in tenants.
+/// A fair queue of items from members `M` of groups `G`, such as the users of tenants.
 pub struct FairQueue<G, M, T> {
     groups: Ring<G, Ring<M, Line<T>>>,
     len: usize,
@@ -19,15 +19,15 @@ pub struct FairQueue<G, M, T> {
 }
 
 impl<G: Ord + Clone, M: Ord + Clone, T> FairQueue<G, M, T> {
-    /// For so many items, and so many bytes of them.
+    /// Creates a queue limited to `len_max` items and `bytes_max` bytes.
     #[must_use]
     pub fn new(len_max: usize, bytes_max: usize) -> Self {
         Self { groups: Ring::default(), len: 0, len_max, bytes_max }
     }
 
-    /// Adds an item of so many bytes, over the bounds if need be: see [`Self::shed`].
+    /// Adds an item of size `bytes`, even if that exceeds the limits. See [`Self::shed`].
     pub fn push(&mut self, (group, member): (G, M), item: T, bytes: usize) {
-        // A queue without bytes counts as empty.
+        // A queue with zero bytes is treated as empty.
         let bytes = bytes.max(1);
         let members = self.groups.at(group);
         members.at(member).push(item, bytes);
@@ -36,20 +36,20 @@ impl<G: Ord + Clone, M: Ord + Clone, T> FairQueue<G, M, T> {
         self.len += 1;
     }
 
-    /// Whether it is over its bounds. One item alone may pass the bytes: it would not fit
-    /// otherwise.
+    /// Returns whether the queue exceeds its limits. A single item may exceed the byte limit, since
+    /// it could never be queued otherwise.
     #[must_use]
     pub fn is_over(&self) -> bool {
         self.len > 1 && (self.len > self.len_max || self.groups.bytes > self.bytes_max)
     }
 
-    /// While the queue is over its bounds: takes out the last item of the member with the most
-    /// bytes in the group with the most bytes, if that group may lose one.
+    /// If the queue exceeds its limits, removes the newest item of the member with the most bytes
+    /// in the group with the most bytes, provided that `may_lose` allows it for that group.
     pub fn shed(&mut self, may_lose: impl Fn(&G) -> bool) -> Option<T> {
         if !self.is_over() {
             return None;
         }
-        // Whoever has less does not pay for whoever has most.
+        // Never shed from a smaller group in place of the largest one.
         let group = self.groups.with_most().filter(may_lose)?;
         let item = self.groups.within(&group, |members| {
             let member = members.with_most()?;
@@ -59,14 +59,14 @@ impl<G: Ord + Clone, M: Ord + Clone, T> FairQueue<G, M, T> {
         item
     }
 
-    /// The next item in fair order.
+    /// Removes and returns the next item in fair order.
     pub fn pop(&mut self) -> Option<T> {
         let item = self.groups.pop();
         self.len -= usize::from(item.is_some());
         item
     }
 
-    /// Takes out the items that are chosen; those of one member in their order.
+    /// Removes and returns the items that match `is_chosen`, preserving each member's order.
     pub fn take_out(&mut self, mut is_chosen: impl FnMut(&T) -> bool) -> Vec<T> {
         let mut taken = Vec::new();
         for members in self.groups.queues.values_mut() {
@@ -80,26 +80,26 @@ impl<G: Ord + Clone, M: Ord + Clone, T> FairQueue<G, M, T> {
         taken
     }
 
-    /// How many wait.
+    /// Returns the number of queued items.
     #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether none waits.
+    /// Returns whether the queue is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 }
 
-/// Something that a round robin can go over.
+/// A queue that can take part in a round robin.
 trait Queue {
     type Item;
-    /// The bytes of its next item.
+    /// Returns the size of the next item in bytes.
     fn head(&mut self) -> Option<usize>;
     fn pop(&mut self) -> Option<Self::Item>;
-    /// All its bytes.
+    /// Returns the total size of the queued items in bytes.
     fn bytes(&self) -> usize;
 }
 
@@ -157,11 +157,11 @@ impl<T> Queue for Line<T> {
     }
 }
 
-/// Deficit round robin over queues. Each has its queue and the bytes that it may still have sent in
+/// Deficit round robin over queues. Each entry holds a queue and its remaining byte allowance for
 /// this round.
 struct Ring<K, Q> {
     queues: BTreeMap<K, (Q, usize)>,
-    /// Those that are not empty, in the order of their turns.
+    /// Keys of the non-empty queues, in service order.
     turns: VecDeque<K>,
     bytes: usize,
 }
@@ -173,7 +173,8 @@ impl<K, Q> Default for Ring<K, Q> {
 }
 
 impl<K: Ord + Clone, Q: Queue + Default> Ring<K, Q> {
-    /// The queue of a key; made, and last in turn, when there is none. Something must be put in.
+    /// Returns the queue for `key`, creating it at the end of the round if needed. The caller must
+    /// push an item into it.
     fn at(&mut self, key: K) -> &mut Q {
         if !self.queues.contains_key(&key) {
             self.turns.push_back(key.clone());
@@ -181,13 +182,13 @@ impl<K: Ord + Clone, Q: Queue + Default> Ring<K, Q> {
         &mut self.queues.entry(key).or_default().0
     }
 
-    /// The key under which most bytes wait.
+    /// Returns the key of the queue with the most bytes.
     fn with_most(&self) -> Option<K> {
         let queues = self.queues.iter();
         queues.max_by_key(|(_, (queue, _))| queue.bytes()).map(|(key, _)| key.clone())
     }
 
-    /// Takes an item out of one queue.
+    /// Removes an item from the queue for `key` using `take`, and updates the totals.
     fn within<T>(&mut self, key: &K, take: impl FnOnce(&mut Q) -> Option<T>) -> Option<T> {
         let (queue, _) = self.queues.get_mut(key)?;
         let before = queue.bytes();
@@ -249,7 +250,7 @@ mod tests {
 
     use super::*;
 
-    /// Tenant, user, and the number of the request.
+    /// Tenant, user and request number.
     type Asked = (u8, u8, usize);
 
     fn push(queue: &mut FairQueue<u8, u8, Asked>, asked: Asked, bytes: usize) -> Option<Asked> {
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn one_who_asks_for_much_waits_behind_themselves() {
+    fn a_heavy_user_delays_only_their_own_requests() {
         let mut queue = FairQueue::new(1_000, usize::MAX);
         for n in 0..500 {
             assert_eq!(push(&mut queue, (1, 1, n), 16 * 1024), None);
@@ -274,34 +275,38 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_takes_from_the_one_who_has_most() {
+    fn a_full_queue_sheds_from_the_heaviest_user() {
         let mut queue = FairQueue::new(10, usize::MAX);
         for n in 0..10 {
             assert_eq!(push(&mut queue, (1, 1, n), 1_000), None);
         }
-        assert_eq!(push(&mut queue, (1, 1, 10), 1_000), Some((1, 1, 10)), "their own newest");
+        assert_eq!(
+            push(&mut queue, (1, 1, 10), 1_000),
+            Some((1, 1, 10)),
+            "the user's own newest item is shed"
+        );
         assert_eq!(push(&mut queue, (1, 2, 0), 10), Some((1, 1, 9)));
         assert_eq!(push(&mut queue, (2, 1, 0), 10), Some((1, 1, 8)));
         assert_eq!(queue.len(), 10);
     }
 
     #[test]
-    fn a_group_that_may_lose_nothing_stays_over_the_bound() {
+    fn the_queue_stays_over_its_limit_if_the_largest_group_is_protected() {
         let mut queue = FairQueue::new(2, usize::MAX);
         queue.push((1, 1), 'a', 100);
         queue.push((1, 1), 'b', 100);
         queue.push((2, 1), 'c', 1);
-        assert_eq!(queue.shed(|group| *group == 2), None, "who has less does not pay for it");
+        assert_eq!(queue.shed(|group| *group == 2), None, "the smaller group is not shed instead");
         assert!(queue.is_over());
         assert_eq!(queue.pop(), Some('a'));
         assert!(!queue.is_over());
     }
 
     proptest! {
-        /// Whatever is pushed and taken, every item comes out once, those of a user in order, and
-        /// the counts are right.
+        /// For any sequence of pushes and pops, every item comes out once, each user's items stay
+        /// in order, and the totals are correct.
         #[test]
-        fn nothing_is_lost_and_a_users_order_stays(
+        fn no_item_is_lost_and_each_users_order_is_preserved(
             steps in prop::collection::vec((0..3u8, 0..4u8, 1..40_000usize, any::<bool>()), 1..300),
         ) {
             let mut queue = FairQueue::new(50, 400_000);

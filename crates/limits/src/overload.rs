@@ -1,27 +1,27 @@
-//! What a node sheds while its work waits too long for its turn: one kind after the other, messages
-//! last. Each edge has one of these, and so has the owner of each shard.
+//! Load shedding based on queueing delay. Kinds of work are shed one after another, with messages
+//! last. Each edge and each shard owner has its own controller.
 //!
-//! The delay is measured, and the shortest of an interval counts, as in CoDel (RFC 8289): a queue
-//! that empties in between is a burst and no overload. In each interval at most one more kind is
-//! shed, or one comes back, the last one first.
+//! As in CoDel (RFC 8289), the controller uses the minimum delay within an interval: a queue that
+//! drains during the interval indicates a burst rather than overload. In each interval, at most one
+//! more kind of work is shed or restored. The kind shed last is restored first.
 
 use std::time::Duration;
 
-/// See the module.
+/// Length of the interval over which the minimum delay is measured.
 const INTERVAL_MS: u64 = 500;
-/// Operators are told of a change no more often.
+/// Minimum time between two reports to operators.
 const REPORT_INTERVAL_MS: u64 = 10_000;
 
-/// What can be shed, in this order.
+/// The kinds of work that can be shed, in shedding order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Work {
-    /// Who writes.
+    /// Typing indicators.
     Typing,
-    /// Who is there.
+    /// Presence updates.
     Presence,
-    /// Who has read what.
+    /// Read and delivery receipts.
     Receipts,
-    /// Pages of history, inboxes, searches.
+    /// History pages, inboxes and searches.
     Reads,
     /// New sessions.
     Connections,
@@ -29,7 +29,7 @@ pub enum Work {
 }
 
 impl Work {
-    /// All of it.
+    /// All kinds of work, in shedding order.
     pub const ALL: &'static [Self] = &[
         Self::Typing,
         Self::Presence,
@@ -39,7 +39,7 @@ impl Work {
         Self::Messages,
     ];
 
-    /// As operators see it.
+    /// Returns the name shown to operators.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -52,7 +52,7 @@ impl Work {
         }
     }
 
-    /// It is shed when the rest waits longer than this, and comes back at half of it.
+    /// Returns the queueing delay above which this kind is shed. It is restored at half that delay.
     fn delay_max(self) -> Duration {
         Duration::from_millis(match self {
             Self::Typing | Self::Presence | Self::Receipts => 200,
@@ -63,23 +63,24 @@ impl Work {
     }
 }
 
-/// See the module. `now_ms`: on any clock that does not go back.
+/// The load-shedding controller. Every `now_ms` argument must come from the same monotonic clock.
 #[derive(Debug)]
 pub struct Overload {
     order: &'static [Work],
-    /// So many of them are shed.
+    /// Number of leading kinds in `order` that are being shed.
     shed: usize,
     since_ms: u64,
-    /// The shortest of this interval; none: nothing has had its turn.
+    /// Minimum delay in the current interval, or `None` if no work has been dequeued in it.
     shortest: Option<Duration>,
-    /// Of the last interval.
+    /// Minimum delay in the previous interval.
     delay: Duration,
-    /// How many were shed when operators were told last, and when that was.
+    /// The value of `shed` at the last report to operators, and the time of that report.
     reported: (usize, Option<u64>),
 }
 
 impl Overload {
-    /// Nothing is shed. `order`: what the node can shed, ascending.
+    /// Creates a controller that sheds nothing initially. `order` lists the kinds that the node can
+    /// shed, in ascending order.
     #[must_use]
     pub fn new(order: &'static [Work], now_ms: u64) -> Self {
         debug_assert!(order.is_sorted());
@@ -87,11 +88,11 @@ impl Overload {
         Self { order, shed: 0, since_ms: now_ms, shortest, delay, reported: (0, None) }
     }
 
-    /// Some work has its turn now, and has waited so long for it.
+    /// Records that an item of work was dequeued after waiting for `delay`.
     pub fn waited(&mut self, delay: Duration, now_ms: u64) {
         let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
         self.idle(now_ms.saturating_sub(delay_ms));
-        // However long it has waited: a process that stood still once has no overload.
+        // End only one interval, however long the wait was: a single process stall is not overload.
         if now_ms.saturating_sub(self.since_ms) >= INTERVAL_MS {
             self.end_interval(delay);
             self.since_ms = now_ms;
@@ -99,17 +100,17 @@ impl Overload {
         self.shortest = Some(self.shortest.map_or(delay, |shortest| shortest.min(delay)));
     }
 
-    /// Nothing waits now.
+    /// Records that the queue is empty.
     pub fn idle(&mut self, now_ms: u64) {
         let over = now_ms.saturating_sub(self.since_ms) / INTERVAL_MS;
         self.since_ms += over * INTERVAL_MS;
-        // More change nothing.
+        // Further idle intervals would have no effect.
         for _ in 0..over.min(self.order.len() as u64 + 1) {
             self.end_interval(Duration::ZERO);
         }
     }
 
-    /// `delay`: if nothing had its turn in this interval.
+    /// Ends the current interval. `delay` is used if no work was dequeued in it.
     fn end_interval(&mut self, delay: Duration) {
         self.delay = self.shortest.take().unwrap_or(delay);
         self.shed = self.next();
@@ -126,27 +127,28 @@ impl Overload {
         }
     }
 
-    /// What is shed now.
+    /// Returns the kinds of work currently being shed.
     #[must_use]
     pub fn shed(&self) -> &'static [Work] {
         &self.order[..self.shed]
     }
 
-    /// How long work had to wait, at least, in the last interval.
+    /// Returns the minimum queueing delay in the previous interval.
     #[must_use]
     pub fn delay(&self) -> Duration {
         self.delay
     }
 
-    /// Whether operators are to be told what is shed: it is news, and the last news are old enough.
+    /// Returns whether the shedding level should be reported to operators now, and if so marks it
+    /// as reported. A report is due if the level has changed and the previous report is old enough.
     pub fn take_report(&mut self, now_ms: u64) -> bool {
         let (shed, at_ms) = self.reported;
         let is_due = at_ms.is_none_or(|at_ms| now_ms.saturating_sub(at_ms) >= REPORT_INTERVAL_MS);
-        let is_told = shed != self.shed && is_due;
-        if is_told {
+        let should_report = shed != self.shed && is_due;
+        if should_report {
             self.reported = (self.shed, Some(now_ms));
         }
-        is_told
+        should_report
     }
 }
 
@@ -154,7 +156,8 @@ impl Overload {
 mod tests {
     use super::*;
 
-    /// Work comes every 10 ms, and waits so long. Returns what was shed at the end of each interval.
+    /// Dequeues work every 10 ms with a delay of `delay_ms`. Returns the number of kinds shed at
+    /// the end of each interval.
     fn serve(
         overload: &mut Overload,
         now_ms: &mut u64,
@@ -174,14 +177,30 @@ mod tests {
     }
 
     #[test]
-    fn one_kind_after_the_other_is_shed_and_the_last_comes_back_first() {
+    fn kinds_are_shed_one_at_a_time_and_restored_in_reverse_order() {
         let (mut overload, mut now) = (Overload::new(Work::ALL, 0), 0);
-        assert_eq!(serve(&mut overload, &mut now, 200, 4), [0, 0, 0, 0], "that is no delay");
-        assert_eq!(serve(&mut overload, &mut now, 201, 4), [1, 2, 3, 3], "reads may take longer");
-        assert_eq!(serve(&mut overload, &mut now, 600, 4), [4, 5, 5, 5], "and messages longest");
+        assert_eq!(
+            serve(&mut overload, &mut now, 200, 4),
+            [0, 0, 0, 0],
+            "the delay is within the limit"
+        );
+        assert_eq!(
+            serve(&mut overload, &mut now, 201, 4),
+            [1, 2, 3, 3],
+            "reads tolerate a longer delay"
+        );
+        assert_eq!(
+            serve(&mut overload, &mut now, 600, 4),
+            [4, 5, 5, 5],
+            "messages tolerate the longest delay"
+        );
         assert_eq!(serve(&mut overload, &mut now, 3_000, 2), [6, 6]);
         assert_eq!(overload.shed().last(), Some(&Work::Messages));
-        assert_eq!(serve(&mut overload, &mut now, 300, 4), [5, 5, 5, 5], "connections wait on");
+        assert_eq!(
+            serve(&mut overload, &mut now, 300, 4),
+            [5, 5, 5, 5],
+            "connections are still shed"
+        );
         assert_eq!(serve(&mut overload, &mut now, 1, 6), [4, 3, 2, 1, 0, 0]);
     }
 
@@ -199,20 +218,24 @@ mod tests {
     }
 
     #[test]
-    fn work_that_waits_for_seconds_counts_once_each_time_and_idle_time_does_not() {
+    fn each_long_wait_counts_as_one_interval_and_idle_time_restores_work() {
         let mut overload = Overload::new(Work::ALL, 0);
         for turn in 1..=6 {
             overload.waited(Duration::from_secs(2), turn * 2_000);
             assert_eq!(overload.shed().len() as u64, turn);
         }
         overload.idle(12_000 + 2 * INTERVAL_MS);
-        assert_eq!(overload.shed().len(), 5, "the first of the two still had a long wait");
+        assert_eq!(
+            overload.shed().len(),
+            5,
+            "the first of the two intervals still had a long delay"
+        );
         overload.idle(u64::MAX);
         assert_eq!((overload.shed().len(), overload.delay()), (0, Duration::ZERO));
     }
 
     #[test]
-    fn a_process_that_stood_still_once_sheds_typing_for_a_moment() {
+    fn a_single_stall_sheds_only_typing_and_only_briefly() {
         let (mut overload, mut now) = (Overload::new(Work::ALL, 0), 60_000);
         overload.waited(Duration::from_secs(60), now);
         assert_eq!(overload.shed(), [Work::Typing]);
@@ -220,18 +243,18 @@ mod tests {
     }
 
     #[test]
-    fn operators_are_told_at_once_and_then_seldom() {
+    fn the_first_change_is_reported_immediately_and_later_reports_are_rate_limited() {
         let (mut overload, mut now) = (Overload::new(Work::ALL, 0), 0);
-        let mut told = Vec::new();
+        let mut reports = Vec::new();
         for round in 0..60 {
             let delay_ms = if round < 40 && round % 2 == 0 { 210 } else { 0 };
             serve(&mut overload, &mut now, delay_ms, 1);
             if overload.take_report(now) {
-                told.push((round, overload.shed().len()));
+                reports.push((round, overload.shed().len()));
             }
         }
-        assert_eq!(told.first(), Some(&(0, 1)));
-        assert_eq!(told.last().map(|(_, shed)| *shed), Some(0));
-        assert!(told.len() <= 4, "{told:?}");
+        assert_eq!(reports.first(), Some(&(0, 1)));
+        assert_eq!(reports.last().map(|(_, shed)| *shed), Some(0));
+        assert!(reports.len() <= 4, "{reports:?}");
     }
 }

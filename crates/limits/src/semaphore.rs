@@ -1,6 +1,8 @@
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// Limits how many permits each key holds at once. It only stores keys that hold a permit.
 pub struct KeyedSemaphore<K>(Arc<Mutex<HashMap<K, u32>>>);
@@ -49,7 +51,7 @@ impl<K: Hash + Eq> KeyedSemaphore<K> {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<K, u32>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,4 +1,5 @@
-//! Accepts connections: proves who dials, shakes hands, and puts the link into the peer table.
+//! Accepts incoming connections: authenticates the dialer, exchanges hellos, and installs the link
+//! in the peer table.
 
 use std::sync::Arc;
 
@@ -10,36 +11,38 @@ use wire::stream::StreamHeader;
 use crate::channel::Channel;
 use crate::context::NodeContext;
 use crate::dial::{self, DialError};
-use crate::doorkeeper::Doorkeeper;
 use crate::handshake::{self, HandshakeError};
+use crate::handshake_limiter::HandshakeLimiter;
 use crate::link::Link;
 use crate::proof::IdentityError;
 use crate::{codes, review, tls};
 
-/// Accepts for as long as the node runs.
+/// Accepts connections until the node stops.
 pub(crate) async fn accept(ctx: Arc<NodeContext>) {
-    let doorkeeper = Doorkeeper::new();
+    let handshake_limiter = HandshakeLimiter::new();
     while let Some(incoming) = ctx.endpoint.accept().await {
         let from = incoming.remote_address();
         let is_known = ctx.peers.is_known(from.ip());
-        let Some((incoming, place)) = doorkeeper.decide(incoming, is_known) else { continue };
+        let Some((incoming, permit)) = handshake_limiter.decide(incoming, is_known) else {
+            continue;
+        };
         let task = ctx.clone();
         ctx.spawn("handshake", async move {
             let within = task.timings.dial;
             match timeout(within, admit(&task, incoming)).await {
                 Ok(Ok(())) => {}
-                // A node whose certificate or world does not fit ends here. Strangers do, too, so
-                // such lines are sampled.
+                // Nodes with a bad certificate or a mismatched world end up here. So can any
+                // unauthenticated client, which is why this log line is rate limited.
                 Ok(Err(error)) => {
                     if task.log_refusal() {
                         tracing::warn!(node = %task.node, %from, %error, "connection refused");
                     }
                 }
                 Err(_) => {
-                    tracing::debug!(node = %task.node, %from, "refused a slow handshake")
+                    tracing::debug!(node = %task.node, %from, "handshake timed out")
                 }
             }
-            drop(place);
+            drop(permit);
         });
     }
 }
@@ -48,8 +51,8 @@ async fn admit(ctx: &Arc<NodeContext>, incoming: Incoming) -> Result<(), DialErr
     let connection = incoming.await?;
     let peer = proven(&connection)?;
     if peer == ctx.node {
-        // A process that runs under this node's own name, and dials itself or its double.
-        connection.close(codes::PROTOCOL, b"that is me");
+        // The dialer has this node's own id: it is either this process or a duplicate of it.
+        connection.close(codes::PROTOCOL, b"the dialer has this node's own id");
         return Err(DialError::Identity(IdentityError::Name("this node itself".to_owned())));
     }
     review::admit(ctx, &peer, &connection)?;
@@ -71,7 +74,7 @@ async fn admit(ctx: &Arc<NodeContext>, incoming: Incoming) -> Result<(), DialErr
     Ok(())
 }
 
-/// Who the other end is, by the certificate that TLS has accepted.
+/// Returns the peer's node id from the certificate that TLS verified.
 fn proven(connection: &Connection) -> Result<NodeId, IdentityError> {
-    tls::proven(review::shown(connection).as_deref())
+    tls::proven(review::peer_chain(connection).as_deref())
 }

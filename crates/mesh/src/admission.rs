@@ -1,5 +1,5 @@
-//! Whom this node takes, beside what certificates prove: the nodes that the operator names, with
-//! certificates that are not revoked.
+//! Admission control on top of certificate verification: an allowlist of nodes and a list of
+//! revoked certificates.
 
 use std::collections::BTreeSet;
 
@@ -8,43 +8,43 @@ use wire::NodeId;
 
 use crate::proof;
 
-/// What the operator says of nodes and certificates. See [`crate::Mesh::admit`].
+/// The operator's node allowlist and certificate revocation list. See [`crate::Mesh::admit`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Admission {
-    /// The nodes of the mesh; none: whoever has a certificate.
+    /// The nodes allowed in the mesh. `None` allows any node with a valid certificate.
     pub named: Option<BTreeSet<NodeId>>,
-    /// Serial numbers of revoked certificates, in hexadecimal, lower case, without zeros in front.
+    /// Serial numbers of revoked certificates, in lowercase hexadecimal without leading zeros.
     pub revoked: BTreeSet<String>,
 }
 
-/// A line in a list of revoked certificates that is no serial number.
+/// A line of a revocation list that is not a valid serial number.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: {text:?} is no serial number in hexadecimal")]
-pub struct NotASerial {
-    /// From 1.
+#[error("line {line}: {text:?} is not a hexadecimal serial number")]
+pub struct InvalidSerial {
+    /// The line number, starting at 1.
     pub line: usize,
-    /// What stands there.
+    /// The invalid text.
     pub text: String,
 }
 
-/// Why a node with a good certificate is not taken.
+/// The reason a node is rejected despite having passed the TLS handshake.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NotAdmitted {
-    #[error("{0} is not named: add it to nodes.toml of every node, and reload")]
+    #[error("{0} is not on the allowlist: add it to nodes.toml on every node and reload")]
     Unnamed(NodeId),
-    #[error("the certificate {serial} of {node} is revoked: issue another one")]
+    #[error("certificate {serial} of {node} is revoked: issue a new one")]
     Revoked { node: NodeId, serial: String },
-    #[error("the certificate of {0} is not trusted any more")]
+    #[error("the certificate of {0} is no longer trusted")]
     Distrusted(NodeId),
 }
 
 impl Admission {
-    /// The serial numbers in a list of revoked certificates: one a line, in hexadecimal; what
-    /// follows a `#` is for people.
+    /// Parses a revocation list with one hexadecimal serial number per line. A `#` starts a
+    /// comment.
     ///
     /// # Errors
-    /// The first line that is none.
-    pub fn revoked_in(list: &str) -> Result<BTreeSet<String>, NotASerial> {
+    /// Returns the first line that is not a valid serial number.
+    pub fn revoked_in(list: &str) -> Result<BTreeSet<String>, InvalidSerial> {
         let mut serials = BTreeSet::new();
         for (line, text) in (1..).zip(list.lines()) {
             let serial = text.split('#').next().unwrap_or_default().trim();
@@ -53,19 +53,19 @@ impl Admission {
                 continue;
             }
             if !serial.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-                return Err(NotASerial { line, text: serial });
+                return Err(InvalidSerial { line, text: serial });
             }
-            serials.insert(proof::one_spelling(&serial));
+            serials.insert(proof::normalize_serial(&serial));
         }
         Ok(serials)
     }
 
-    /// Whether the operator names it.
+    /// Returns whether the allowlist permits `node`.
     pub(crate) fn names(&self, node: &NodeId) -> bool {
         self.named.as_ref().is_none_or(|named| named.contains(node))
     }
 
-    /// Whether a node that showed this certificate is taken.
+    /// Checks a node against the allowlist and its certificate against the revocation list.
     pub(crate) fn check(
         &self,
         node: &NodeId,
@@ -88,16 +88,20 @@ mod tests {
     use crate::ca::MeshCa;
 
     #[test]
-    fn a_list_of_revoked_certificates_is_read_as_openssl_and_people_write_it() {
+    fn a_revocation_list_accepts_openssl_notation_and_comments() {
         let list = "# stolen in May\n00:0A:bc # r2/edge/7\n\n7f\n";
         assert_eq!(Admission::revoked_in(list), Ok(["abc", "7f"].map(str::to_owned).into()));
-        assert_eq!(Admission::revoked_in("00"), Ok(["0".to_owned()].into()), "zero is one, too");
-        let wrong = NotASerial { line: 2, text: "R2/edge/7".to_owned() };
+        assert_eq!(
+            Admission::revoked_in("00"),
+            Ok(["0".to_owned()].into()),
+            "zero is a valid serial number"
+        );
+        let wrong = InvalidSerial { line: 2, text: "R2/edge/7".to_owned() };
         assert_eq!(Admission::revoked_in("7f\nR2/edge/7"), Err(wrong));
     }
 
     #[test]
-    fn who_is_not_named_and_who_is_revoked_is_not_taken() {
+    fn unlisted_nodes_and_revoked_certificates_are_rejected() {
         let node: NodeId = "r1/core/1".parse().unwrap();
         let pem = MeshCa::create().unwrap().issue(&node).unwrap();
         let leaf = pem.chain.first();

@@ -1,7 +1,7 @@
-//! The mesh's own certificate authority, and what it issues: a node's proof of who it is.
+//! The mesh's certificate authority and the node identities that it issues.
 //!
-//! Keys are Ed25519: small, and their signatures have one length, so that a simulated handshake is
-//! the same every time.
+//! Keys are Ed25519. They are small, and their fixed-length signatures keep simulated handshakes
+//! deterministic.
 
 use std::fmt;
 use std::time::Duration;
@@ -17,21 +17,21 @@ use wire::NodeId;
 
 use crate::proof::{self, IdentityError};
 
-/// Authorities, and what they issue for nodes in memory, are valid from 2024 to here. Certificates
-/// for files end sooner: see [`MeshCa::issue_pem`].
+/// CA certificates and in-memory node certificates are valid from 2024 until this year.
+/// Certificates issued for files expire sooner; see [`MeshCa::issue_pem`].
 const VALID_UNTIL_YEAR: i32 = 2050;
-/// A certificate is valid from so long ago: clocks differ.
+/// Certificates are backdated by this much to tolerate clock skew.
 const CLOCK_SLACK: Duration = Duration::from_secs(60 * 60);
 
-/// Why the authority did not do as asked. Nothing was issued.
+/// An error from the certificate authority. Nothing was issued.
 #[derive(Debug, thiserror::Error)]
 pub enum CaError {
-    /// The key or the certificate could not be made, or is not PEM of one.
+    /// A key or certificate could not be generated, or could not be parsed from PEM.
     #[error("mesh authority: {0}")]
     Make(#[from] rcgen::Error),
 }
 
-/// The mesh's certificate authority. Whoever holds its key can be any node.
+/// The mesh's certificate authority. Anyone with its key can impersonate any node.
 pub struct MeshCa {
     issuer: Issuer<'static, KeyPair>,
     cert: CertificateDer<'static>,
@@ -39,10 +39,10 @@ pub struct MeshCa {
 }
 
 impl MeshCa {
-    /// A new one, with a new key.
+    /// Creates an authority with a new key.
     ///
     /// # Errors
-    /// When the generator refuses.
+    /// Fails if the key or certificate cannot be generated.
     pub fn create() -> Result<Self, CaError> {
         let key = KeyPair::generate_for(&PKCS_ED25519)?;
         let mut params = validity(CertificateParams::default());
@@ -57,11 +57,10 @@ impl MeshCa {
         })
     }
 
-    /// From its certificate and its key, both PEM, as [`MeshCa::cert_pem`] and [`MeshCa::key_pem`]
-    /// gave them.
+    /// Loads an authority from the PEM returned by [`MeshCa::cert_pem`] and [`MeshCa::key_pem`].
     ///
     /// # Errors
-    /// When either is not one.
+    /// Fails if either input is malformed.
     pub fn load(cert_pem: &str, key_pem: &str) -> Result<Self, CaError> {
         let cert = CertificateDer::from_pem_slice(cert_pem.as_bytes())
             .map_err(|error| rcgen::Error::PemError(error.to_string()))?;
@@ -69,22 +68,23 @@ impl MeshCa {
         Ok(Self { issuer, cert, cert_pem: cert_pem.to_owned() })
     }
 
-    /// Its certificate, PEM: what every node trusts.
+    /// Returns the CA certificate as PEM. Every node trusts this certificate.
     #[must_use]
     pub fn cert_pem(&self) -> &str {
         &self.cert_pem
     }
 
-    /// Its private key, PEM. Keep it from everybody.
+    /// Returns the CA's private key as PEM. It must be kept secret.
     #[must_use]
     pub fn key_pem(&self) -> String {
         self.issuer.key().serialize_pem()
     }
 
-    /// A new key and a certificate for `node`, with the URI SAN `hearth://mesh/r1/core/2`.
+    /// Issues a new key and certificate for `node`, with a URI SAN such as
+    /// `hearth://mesh/r1/core/2`.
     ///
     /// # Errors
-    /// When the generator refuses.
+    /// Fails if the key or certificate cannot be generated.
     pub fn issue(&self, node: &NodeId) -> Result<Identity, CaError> {
         let (cert, key) = self.sign(node, validity(CertificateParams::default()))?;
         Ok(Identity {
@@ -94,11 +94,11 @@ impl MeshCa {
         })
     }
 
-    /// As [`MeshCa::issue`], for so many days from now, to be kept in files and read with
-    /// [`Identity::from_pem`].
+    /// Like [`MeshCa::issue`], but the certificate is valid for `days` days from now and is
+    /// returned as PEM, to be stored in files and loaded with [`Identity::from_pem`].
     ///
     /// # Errors
-    /// As there.
+    /// Fails if the key or certificate cannot be generated.
     pub fn issue_pem(&self, node: &NodeId, days: u32) -> Result<IssuedPem, CaError> {
         let mut params = CertificateParams::default();
         let now = rcgen::date_time_ymd(1970, 1, 1) + clock::unix_time();
@@ -136,11 +136,11 @@ fn validity(mut params: CertificateParams) -> CertificateParams {
     params
 }
 
-/// A certificate and its private key, PEM. See [`MeshCa::issue_pem`].
+/// A PEM-encoded certificate and its private key. See [`MeshCa::issue_pem`].
 pub struct IssuedPem {
-    /// May be shown to anybody.
+    /// The certificate, which is public.
     pub cert: String,
-    /// Keep it from everybody but the node.
+    /// The private key, which only the node may have access to.
     pub key: String,
 }
 
@@ -148,15 +148,16 @@ pub struct IssuedPem {
 pub struct Identity {
     pub(crate) chain: Vec<CertificateDer<'static>>,
     pub(crate) key: PrivateKeyDer<'static>,
-    /// One, or two while a mesh changes from the one to the other; never empty.
+    /// Never empty. Normally one authority, or two during a CA rotation.
     pub(crate) authorities: Vec<CertificateDer<'static>>,
 }
 
 impl Identity {
-    /// From PEM text: the node's chain, leaf first; its key; the authority, or several.
+    /// Parses an identity from PEM: the node's chain (leaf first), its private key, and one or more
+    /// CA certificates.
     ///
     /// # Errors
-    /// When a part is missing or malformed.
+    /// Fails if any part is missing or malformed.
     pub fn from_pem(chain: &str, key: &str, ca: &str) -> Result<Self, IdentityError> {
         let chain = certificates(chain, "certificate chain")?;
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
@@ -165,16 +166,16 @@ impl Identity {
         Ok(Self { chain, key, authorities })
     }
 
-    /// Whom its certificate names.
+    /// Returns the node id in the certificate.
     ///
     /// # Errors
-    /// When it names nobody of this mesh.
+    /// Fails if the certificate does not contain exactly one valid node id.
     pub fn node(&self) -> Result<NodeId, IdentityError> {
         proof::node_of(&self.chain[0])
     }
 }
 
-/// All that stand in a text, at least one.
+/// Parses all certificates in `pem`. Fails if there are none.
 fn certificates(
     pem: &str,
     what: &'static str,
@@ -183,18 +184,18 @@ fn certificates(
     found.ok().filter(|found| !found.is_empty()).ok_or(IdentityError::Pem(what))
 }
 
-/// Whom the first certificate in a text names.
+/// Returns the node id in the first certificate in `pem`.
 ///
 /// # Errors
-/// When there is none, or it names nobody of a mesh.
+/// Fails if there is no certificate, or if it does not contain exactly one valid node id.
 pub fn node_of_pem(pem: &str) -> Result<NodeId, IdentityError> {
     proof::node_of(&certificates(pem, "certificate")?[0])
 }
 
-/// The serial number of the first certificate in a text, as a list of revoked ones has it.
+/// Returns the serial number of the first certificate in `pem`, in the format of a revocation list.
 ///
 /// # Errors
-/// When there is none.
+/// Fails if there is no valid certificate.
 pub fn serial_of_pem(pem: &str) -> Result<String, IdentityError> {
     proof::serial_of(&certificates(pem, "certificate")?[0])
 }
@@ -220,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_authority_survives_its_pem_and_names_whom_it_issues_for() {
+    fn an_authority_round_trips_through_pem_and_issues_certificates_with_the_node_id() {
         let made = MeshCa::create().unwrap();
         let ca = MeshCa::load(made.cert_pem(), &made.key_pem()).unwrap();
         let node: NodeId = "r3/edge/west-1".parse().unwrap();

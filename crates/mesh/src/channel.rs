@@ -1,9 +1,9 @@
-//! A stream of frames between two nodes whose identities are proven to each other, or between two
-//! parts of one node.
+//! A stream of frames between two mutually authenticated nodes, or between two components of one
+//! node.
 //!
-//! Flow control is the transport's: a receiver that does not read makes the sender wait, with at
-//! most [`crate::STREAM_WINDOW_BYTES`] on the way, [`FEED_BYTES_MAX`] in the sender and one frame
-//! in the receiver.
+//! The transport provides flow control: if the receiver stops reading, the sender waits. At most
+//! [`crate::STREAM_WINDOW_BYTES`] are then in flight, with [`FEED_BYTES_MAX`] buffered in the
+//! sender and one frame in the receiver.
 
 use std::io;
 use std::sync::Arc;
@@ -23,21 +23,21 @@ use wire::version::{Feature, Features};
 use crate::codes;
 use crate::error::{RecvError, SendError};
 use crate::frames::{Inbox, Outbox, TooLarge};
-use crate::link::Use;
+use crate::link::LinkGuard;
 use crate::loopback::{self, ReadEnd, WriteEnd};
 use crate::raw_stream::{Pipe, RawStream};
 
-/// When so many bytes wait in a sender, it flushes by itself.
+/// Number of buffered bytes at which a sender flushes automatically.
 pub const FEED_BYTES_MAX: usize = 64 * 1024;
-/// Chunks read from a stream at once.
+/// Maximum number of chunks per read from a stream.
 const CHUNKS_AT_ONCE: usize = 32;
-/// The TLS of a relayed channel has this long to close.
+/// Timeout for shutting down the TLS session of a relayed channel.
 const TLS_CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// TLS from end to end, inside a stream through a relay.
+/// An end-to-end TLS session inside a relayed stream.
 pub(crate) type Tunnel = TlsStream<Pipe>;
 
-/// A two-way stream of frames with one peer, whose identity is proven.
+/// A bidirectional stream of frames to one authenticated peer.
 #[derive(Debug)]
 pub struct Channel {
     sender: Sender,
@@ -49,9 +49,9 @@ impl Channel {
         peer: NodeId,
         send: SendStream,
         recv: RecvStream,
-        link: Option<Use>,
+        link: Option<LinkGuard>,
     ) -> Self {
-        let ends = Arc::new(Ends { peer, relay: None, _held: Held::Link(link) });
+        let ends = Arc::new(Ends { peer, relay: None, _held: ShutdownGuard::Link(link) });
         Self {
             sender: Sender {
                 ends: ends.clone(),
@@ -63,11 +63,11 @@ impl Channel {
         }
     }
 
-    pub(crate) fn relayed(peer: NodeId, tunnel: Tunnel, link: Use) -> Self {
+    pub(crate) fn relayed(peer: NodeId, tunnel: Tunnel, link: LinkGuard) -> Self {
         let ends = Arc::new(Ends {
             peer,
             relay: Some(link.peer().clone()),
-            _held: Held::Link(Some(link)),
+            _held: ShutdownGuard::Link(Some(link)),
         });
         let (read, write) = tokio::io::split(tunnel);
         Self {
@@ -85,8 +85,8 @@ impl Channel {
         }
     }
 
-    /// Both ends of a channel within this node. A shutdown waits for what the tracker counts;
-    /// `stop` breaks the channel as the loss of a link does.
+    /// Creates both ends of a channel within this node. Each end holds a token of `open`, which
+    /// shutdown waits for. Cancelling `stop` breaks the channel like a lost link.
     pub(crate) fn loopback(
         node: &NodeId,
         open: &TaskTracker,
@@ -95,7 +95,7 @@ impl Channel {
         let (there, arriving) = loopback::lane(stop.clone());
         let (back, returning) = loopback::lane(stop.clone());
         let end = |write, read| {
-            let held = Held::Loopback(open.token());
+            let held = ShutdownGuard::Loopback(open.token());
             let ends = Arc::new(Ends { peer: node.clone(), relay: None, _held: held });
             Self {
                 sender: Sender {
@@ -114,48 +114,49 @@ impl Channel {
         (end(there, returning), end(back, arriving))
     }
 
-    /// Both ends have these; `None`: the peer has not told its own yet.
+    /// Sets the features that both ends support. `None` means that the peer's features are not
+    /// known yet.
     pub(crate) fn with_features(mut self, shared: Option<Features>) -> Self {
         self.sender.shared_features = shared;
         self
     }
 
-    /// Who is at the other end: proven by its certificate, also when relayed.
+    /// Returns the peer's id, which its certificate authenticates even on a relayed channel.
     #[must_use]
     pub fn peer(&self) -> &NodeId {
         &self.sender.ends.peer
     }
 
-    /// Does it pass through a third region?
+    /// Returns whether the channel is relayed through a third region.
     #[must_use]
     pub fn is_relayed(&self) -> bool {
         self.relay().is_some()
     }
 
-    /// The node it passes through, which sees ciphertext only.
+    /// Returns the relay node, if any. The relay sees only ciphertext.
     #[must_use]
     pub fn relay(&self) -> Option<&NodeId> {
         self.sender.ends.relay.as_ref()
     }
 
-    /// Both halves, for two tasks.
+    /// Splits the channel into halves that separate tasks can use.
     #[must_use]
     pub fn split(self) -> (Sender, Receiver) {
         (self.sender, self.receiver)
     }
 
-    /// As [`Sender::send`], for who asks and answers in turn.
+    /// Calls [`Sender::send`] without splitting the channel, for request/response exchanges.
     ///
     /// # Errors
-    /// As [`SendError`] says.
+    /// See [`SendError`].
     pub async fn send(&mut self, frame: Bytes) -> Result<(), SendError> {
         self.sender.send(frame).await
     }
 
-    /// As [`Receiver::recv`], for who asks and answers in turn.
+    /// Calls [`Receiver::recv`] without splitting the channel, for request/response exchanges.
     ///
     /// # Errors
-    /// As [`RecvError`] says.
+    /// See [`RecvError`].
     pub async fn recv(&mut self) -> Result<Option<Bytes>, RecvError> {
         self.receiver.recv().await
     }
@@ -164,7 +165,7 @@ impl Channel {
         (&mut self.sender, &mut self.receiver)
     }
 
-    /// The bare stream, for a relay and for what is inside a relayed stream.
+    /// Returns the underlying QUIC stream, to relay it or to run end-to-end TLS over it.
     pub(crate) fn into_raw(mut self) -> Option<RawStream> {
         let ahead = self.receiver.inbox.rest();
         match (self.sender.out.take(), self.receiver.inflow) {
@@ -173,26 +174,26 @@ impl Channel {
         }
     }
 
-    /// Ends both ways at once, with the reason.
+    /// Aborts both directions immediately with the given error code.
     pub(crate) fn refuse(mut self, code: VarInt) {
         self.sender.reset_with(code);
         self.receiver.stop_with(code);
     }
 }
 
-/// What both halves share.
+/// State shared by both halves.
 #[derive(Debug)]
 struct Ends {
     peer: NodeId,
     relay: Option<NodeId>,
-    _held: Held,
+    _held: ShutdownGuard,
 }
 
-/// Keeps a shutdown waiting while a channel is in use.
+/// Delays a graceful shutdown while the channel is in use.
 #[derive(Debug)]
-enum Held {
-    /// Also keeps the link from being closed as superseded.
-    Link(#[expect(dead_code, reason = "held until dropped")] Option<Use>),
+enum ShutdownGuard {
+    /// Also prevents a superseded link from being closed.
+    Link(#[expect(dead_code, reason = "held until dropped")] Option<LinkGuard>),
     Loopback(#[expect(dead_code, reason = "held until dropped")] TaskTrackerToken),
 }
 
@@ -202,40 +203,41 @@ enum Out {
     Loopback(WriteEnd),
 }
 
-/// The sending half.
+/// The sending half of a channel.
 ///
-/// Dropping it ends the stream after what was flushed: the peer reads all that, then `None`. What
-/// was only fed is lost.
+/// Dropping it finishes the stream: the peer receives all flushed frames, then `None`. Frames that
+/// were fed but not flushed are lost.
 pub struct Sender {
     ends: Arc<Ends>,
-    /// None once the stream was given to [`Sender::end`].
+    /// `None` once the stream has been reset or passed to [`Sender::end`].
     out: Option<Out>,
     outbox: Outbox,
-    /// Both ends have them.
+    /// The features that both ends support.
     shared_features: Option<Features>,
 }
 
 impl Sender {
-    /// Who is at the other end.
+    /// Returns the peer's id.
     #[must_use]
     pub fn peer(&self) -> &NodeId {
         &self.ends.peer
     }
 
-    /// The feature among what a frame `needs` that one of the ends lacks: do not send such a frame.
-    /// A peer that has not told its features is asked, and refuses by itself.
+    /// Returns the feature that a frame `needs` if either end does not support it. Such a frame
+    /// must not be sent. If the peer's features are unknown, returns `None` and leaves it to the
+    /// peer to reject the frame.
     #[must_use]
     pub fn lacks(&self, needs: Option<Feature>) -> Option<Feature> {
         self.shared_features.as_ref()?.missing(needs)
     }
 
-    /// Takes one frame; it travels with the next [`Sender::flush`], or now when [`FEED_BYTES_MAX`]
-    /// bytes wait: then this waits while the peer does not read. Cancel safe: the frame is taken at
-    /// the first poll, once.
+    /// Buffers one frame for the next [`Sender::flush`]. Flushes immediately once
+    /// [`FEED_BYTES_MAX`] bytes are buffered, which waits if the peer is not reading. Cancel safe:
+    /// the frame is buffered exactly once, on the first poll.
     ///
     /// # Errors
-    /// [`SendError::TooLarge`]: not taken, the channel stays open. [`SendError::Broken`]: the
-    /// channel is over.
+    /// On [`SendError::TooLarge`], the frame is not buffered and the channel stays open. On
+    /// [`SendError::Broken`], the channel is closed.
     pub async fn feed(&mut self, frame: Bytes) -> Result<(), SendError> {
         if frame.len() > MESH_FRAME_BYTES {
             return Err(SendError::TooLarge(frame.len()));
@@ -244,12 +246,12 @@ impl Sender {
         if self.outbox.waiting() >= FEED_BYTES_MAX { self.flush().await } else { Ok(()) }
     }
 
-    /// Hands all that was fed to the transport, in one go. Waits while the peer does not read.
-    /// Cancel safe: the next flush goes on where this one was.
+    /// Writes all buffered frames to the transport, waiting if the peer is not reading. Cancel
+    /// safe: the next flush resumes where this one stopped.
     ///
     /// # Errors
-    /// [`SendError::Broken`]: the channel is over; what of the last frames the peer has seen is
-    /// unknown.
+    /// On [`SendError::Broken`], the channel is closed, and the peer may or may not have received
+    /// the last frames.
     pub async fn flush(&mut self) -> Result<(), SendError> {
         while self.outbox.waiting() > 0 {
             let chunks = self.outbox.chunks();
@@ -273,7 +275,7 @@ impl Sender {
                     let (whole, bytes) = lane.write(chunks).await.map_err(SendError::Broken)?;
                     self.outbox.written(whole, bytes);
                 }
-                None => return Err(SendError::Broken("the stream was ended".to_owned())),
+                None => return Err(SendError::Broken("the stream is already closed".to_owned())),
             }
         }
         if let Some(Out::Tls(stream)) = &mut self.out {
@@ -282,21 +284,21 @@ impl Sender {
         Ok(())
     }
 
-    /// [`Sender::feed`], then [`Sender::flush`]. Cancel safe as they are: the frame is taken, the
-    /// next flush sends it.
+    /// Calls [`Sender::feed`], then [`Sender::flush`]. Cancel safe: the frame stays buffered, and
+    /// the next flush sends it.
     ///
     /// # Errors
-    /// As [`SendError`] says.
+    /// See [`SendError`].
     pub async fn send(&mut self, frame: Bytes) -> Result<(), SendError> {
         self.feed(frame).await?;
         self.flush().await
     }
 
-    /// [`Sender::feed`] for each frame, then [`Sender::flush`]. Not cancel safe: what was not taken
-    /// yet is lost.
+    /// Calls [`Sender::feed`] for each frame, then [`Sender::flush`]. Not cancel safe: frames that
+    /// have not been buffered yet are lost.
     ///
     /// # Errors
-    /// As [`SendError`] says.
+    /// See [`SendError`].
     pub async fn send_all(
         &mut self,
         frames: impl IntoIterator<Item = Bytes>,
@@ -307,16 +309,16 @@ impl Sender {
         self.flush().await
     }
 
-    /// Flushes and ends the stream: the peer reads everything, then `None`. Does not wait for it to
-    /// have done so.
+    /// Flushes and finishes the stream, so that the peer receives every frame and then `None`. Does
+    /// not wait for the peer to read them.
     ///
     /// # Errors
-    /// As [`SendError`] says.
+    /// See [`SendError`].
     pub async fn finish(mut self) -> Result<(), SendError> {
         self.flush().await
     }
 
-    /// Ends the stream at once: what is under way may be lost, and the peer reads an error.
+    /// Aborts the stream immediately. Frames in flight may be lost, and the peer receives an error.
     pub fn reset(mut self) {
         self.reset_with(codes::ABORTED);
     }
@@ -327,12 +329,12 @@ impl Sender {
                 let _ = stream.reset(code);
             }
             Some(Out::Loopback(lane)) => lane.reset(code),
-            // A relayed one is torn: the other end misses the close of TLS.
+            // A relayed stream is simply dropped. The peer detects the missing TLS `close_notify`.
             Some(Out::Tls(_)) | None => {}
         }
     }
 
-    /// Closes the stream in the background; the link is in use until the peer has acknowledged it.
+    /// Finishes the stream in the background. The link stays in use until the peer acknowledges it.
     fn end(&mut self) {
         let (Some(out), Ok(runtime)) = (self.out.take(), tokio::runtime::Handle::try_current())
         else {
@@ -373,7 +375,7 @@ impl std::fmt::Debug for Sender {
 
 fn broken_write(error: &WriteError) -> SendError {
     SendError::Broken(match error {
-        WriteError::Stopped(code) => format!("the peer reads no more: {}", codes::name(*code)),
+        WriteError::Stopped(code) => format!("the peer stopped reading: {}", codes::name(*code)),
         WriteError::ConnectionLost(error) => error.to_string(),
         other => other.to_string(),
     })
@@ -385,7 +387,7 @@ enum Inflow {
     Loopback(ReadEnd),
 }
 
-/// The receiving half. Dropping it tells the peer to stop sending.
+/// The receiving half of a channel. Dropping it signals the peer to stop sending.
 pub struct Receiver {
     ends: Arc<Ends>,
     inflow: Inflow,
@@ -393,23 +395,23 @@ pub struct Receiver {
 }
 
 impl Receiver {
-    /// Who is at the other end.
+    /// Returns the peer's id.
     #[must_use]
     pub fn peer(&self) -> &NodeId {
         &self.ends.peer
     }
 
-    /// The next frame; `None` when the peer has finished. Cancel safe. A frame may share its memory
-    /// with its neighbours: copy what you keep.
+    /// Receives the next frame, or `None` once the peer has finished the stream. Cancel safe. A
+    /// frame may share its allocation with adjacent frames, so copy any data that you retain.
     ///
     /// # Errors
-    /// As [`RecvError`] says; the channel is over then.
+    /// See [`RecvError`]. The channel is unusable after an error.
     pub async fn recv(&mut self) -> Result<Option<Bytes>, RecvError> {
         self.recv_up_to(MESH_FRAME_BYTES).await
     }
 
-    /// The next frame if all of it was read already, without waiting. `None`: go on with
-    /// [`Receiver::recv`], which also tells of the end and of errors.
+    /// Returns the next frame if it is already fully buffered, without waiting. On `None`, call
+    /// [`Receiver::recv`], which also reports errors and the end of the stream.
     pub fn try_recv(&mut self) -> Option<Bytes> {
         self.inbox.next(MESH_FRAME_BYTES).ok().flatten()
     }
@@ -430,7 +432,7 @@ impl Receiver {
         }
     }
 
-    /// Reads on; false at the end of the stream.
+    /// Reads more data into the buffer. Returns `false` at the end of the stream.
     async fn read(&mut self) -> Result<bool, RecvError> {
         match &mut self.inflow {
             Inflow::Quic(stream) => {
@@ -464,7 +466,7 @@ impl Receiver {
                 let _ = stream.stop(code);
             }
             Inflow::Loopback(lane) => lane.stop(code),
-            // Its sender learns it from the end of TLS.
+            // The sender finds out when the TLS session ends.
             Inflow::Tls(..) => {}
         }
     }

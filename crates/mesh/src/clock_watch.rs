@@ -1,4 +1,4 @@
-//! Holds the wall clock against those of the other nodes, and tells of clocks that are wrong.
+//! Compares this node's wall clock with those of its peers, and reports skew and jumps.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,19 +7,19 @@ use tokio::time::MissedTickBehavior;
 
 use crate::context::NodeContext;
 
-/// From here on a difference is worth a warning, in milliseconds.
+/// Clock skew above which a warning is logged, in milliseconds.
 const WARN_FROM: i64 = 10_000;
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// How far this machine's clock is ahead of the others', in milliseconds, and below zero when it is
-/// behind: `others` are theirs minus ours.
+/// Returns how far this machine's clock is ahead of the lower median of all clocks, in milliseconds
+/// (negative if it is behind). `others` holds each peer's clock minus ours.
 fn ahead(others: impl IntoIterator<Item = i64>) -> i64 {
     let mut differences: Vec<i64> = others.into_iter().chain([0]).collect();
     differences.sort_unstable();
     -differences[(differences.len() - 1) / 2]
 }
 
-/// Keeps the clock right and tells of clocks that are not, until the node stops.
+/// Periodically corrects the wall clock and logs skew, until the node stops.
 pub(crate) async fn watch(ctx: Arc<NodeContext>) {
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -27,21 +27,24 @@ pub(crate) async fn watch(ctx: Arc<NodeContext>) {
     loop {
         ticks.tick().await;
         let links = ctx.peers.links();
-        let leapt = ctx.wall_clock.look();
+        let leapt = ctx.wall_clock.sample();
         if leapt != 0 {
-            // Theirs have not.
+            // The peers' clocks have not jumped, so adjust their recorded offsets.
             links.iter().for_each(|link| link.clock_has_leapt(leapt));
             metrics::counter!("hearth_clock_leaps_total").increment(1);
             tracing::warn!(
                 node = %ctx.node,
                 leapt_ms = leapt,
-                "this machine's wall clock has leapt, or the machine was suspended"
+                "this machine's wall clock jumped, or the machine was suspended"
             );
         }
         let differences = links.iter().filter(|link| link.is_healthy());
         let ahead = ahead(differences.filter_map(|link| link.clock_difference()));
         ctx.wall_clock.correct(ahead);
-        #[expect(clippy::cast_precision_loss, reason = "milliseconds of a lifetime fit")]
+        #[expect(
+            clippy::cast_precision_loss,
+            reason = "realistic millisecond offsets fit in an f64"
+        )]
         metrics::gauge!("hearth_clock_ahead_seconds").set(ahead as f64 / 1000.0);
         if is_off != (ahead.abs() > WARN_FROM) {
             is_off = !is_off;
@@ -49,7 +52,8 @@ pub(crate) async fn watch(ctx: Arc<NodeContext>) {
                 tracing::warn!(
                     node = %ctx.node,
                     ahead_ms = ahead,
-                    "this machine's wall clock differs from those of the other nodes: set it"
+                    "this machine's wall clock differs from those of the other nodes: \
+                     synchronize it"
                 );
             } else {
                 tracing::info!(node = %ctx.node, "this machine's wall clock agrees with the others again");
@@ -65,13 +69,13 @@ mod tests {
     const DAY: i64 = 24 * 3_600_000;
 
     #[test]
-    fn a_clock_that_is_alone_with_its_time_is_wrong_and_one_of_many_moves_nobody() {
-        assert_eq!(ahead([]), 0, "nobody to ask");
-        assert_eq!(ahead([-DAY, -DAY + 30, -DAY - 10]), DAY, "this one is a day ahead");
-        assert_eq!(ahead([DAY, DAY, DAY]), -DAY, "or behind");
-        assert_eq!(ahead([DAY, 5, -3]), 0, "another one is ahead");
-        assert_eq!(ahead([-DAY, 5, -3, 2]), 0, "or says so");
-        assert_eq!(ahead([-DAY]), DAY, "of two the earlier");
+    fn an_outlier_clock_is_detected_and_does_not_affect_other_nodes() {
+        assert_eq!(ahead([]), 0, "there are no peers to compare with");
+        assert_eq!(ahead([-DAY, -DAY + 30, -DAY - 10]), DAY, "the local clock is a day ahead");
+        assert_eq!(ahead([DAY, DAY, DAY]), -DAY, "the local clock is a day behind");
+        assert_eq!(ahead([DAY, 5, -3]), 0, "one peer's clock is ahead");
+        assert_eq!(ahead([-DAY, 5, -3, 2]), 0, "one peer reports a clock that is behind");
+        assert_eq!(ahead([-DAY]), DAY, "the earlier of two clocks wins");
         assert_eq!(ahead([DAY]), 0);
     }
 }

@@ -1,9 +1,10 @@
-//! What the tasks of one node share. It starts none of them itself.
+//! State shared by a node's mesh tasks. This module starts no tasks of its own.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, RwLock};
 use quinn::{Endpoint, TransportConfig};
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -20,40 +21,41 @@ use crate::channel::Channel;
 use crate::gossip::handle::GossipHandle;
 use crate::membership::Membership;
 use crate::options::Timings;
+use crate::peer_feedback::PeerFeedback;
 use crate::peer_table::PeerTable;
-use crate::rumours::Rumours;
 use crate::sampler::Sampler;
 use crate::tls::Tls;
 use crate::wall_clock::WallClock;
 
-/// Channels opened by peers, or by this node to itself, that nobody has accepted yet. One more is
-/// reset as busy.
+/// Maximum number of incoming channels, including loopback channels, waiting to be accepted.
+/// Further channels are reset as busy.
 pub(crate) const ACCEPT_QUEUE: usize = 256;
-/// Channels that this node relays for others at once; one more is reset as busy.
+/// Maximum number of channels that this node relays concurrently. Further channels are reset as
+/// busy.
 pub(crate) const RELAYED_MAX: usize = 1024;
 
-/// A channel that a peer has opened.
+/// An incoming channel with its peer and purpose.
 pub(crate) type Arrival = (NodeId, Purpose, Channel);
 
 pub(crate) struct NodeContext {
     pub(crate) node: NodeId,
     pub(crate) incarnation: u64,
-    /// What it can do.
+    /// The features that this node supports.
     pub(crate) features: Features,
-    /// Where others dial it.
+    /// The address advertised to peers.
     pub(crate) addr: SocketAddr,
     pub(crate) timings: Timings,
-    /// Whom it takes.
+    /// The current allowlist and revocation list.
     pub(crate) admission: RwLock<Arc<Admission>>,
-    /// What its world is.
+    /// The digest and founding values of this node's world.
     pub(crate) world: watch::Sender<WorldDigests>,
-    /// Held against those of the others.
+    /// The wall clock, checked against the peers' clocks.
     pub(crate) wall_clock: WallClock,
-    /// What others say that it is.
-    pub(crate) rumours: Rumours,
-    /// When a refusal was logged last, and how many are not.
+    /// Recent reports from peers that this node is dead or superseded.
+    pub(crate) peer_feedback: PeerFeedback,
+    /// Rate limiter for log lines about rejections.
     pub(crate) refusals: Mutex<Sampler>,
-    /// Replaced by a renewal: take it anew for every handshake.
+    /// Replaced when the certificate is renewed, so read it again for every handshake.
     pub(crate) tls: RwLock<Arc<Tls>>,
     pub(crate) transport: Arc<TransportConfig>,
     pub(crate) endpoint: Endpoint,
@@ -62,12 +64,12 @@ pub(crate) struct NodeContext {
     pub(crate) draining: watch::Sender<bool>,
     pub(crate) membership: watch::Receiver<Arc<Membership>>,
     pub(crate) arrivals: mpsc::Sender<Arrival>,
-    /// Apart from the others, so that consoles take no room from messages.
+    /// A separate queue, so that console requests cannot crowd out message traffic.
     pub(crate) report_arrivals: mpsc::Sender<Arrival>,
     pub(crate) call_arrivals: mpsc::Sender<Arrival>,
     pub(crate) relays: Arc<Semaphore>,
     pub(crate) rng: Mutex<StdRng>,
-    /// Counts the ends of channels from this node to itself.
+    /// Tracks the open ends of loopback channels.
     pub(crate) loopbacks: TaskTracker,
     pub(crate) tasks: Tasks,
     /// Cancelled when the node stops.
@@ -75,22 +77,22 @@ pub(crate) struct NodeContext {
 }
 
 impl NodeContext {
-    /// What this node shows and whom it trusts now.
+    /// Returns the current certificate and trusted authorities.
     pub(crate) fn tls(&self) -> Arc<Tls> {
-        self.tls.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.tls.read().clone()
     }
 
-    /// Whom this node takes now.
+    /// Returns the current allowlist and revocation list.
     pub(crate) fn admission(&self) -> Arc<Admission> {
-        self.admission.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.admission.read().clone()
     }
 
-    /// Whether a refusal is worth a line, after those before it.
+    /// Returns whether the rate limit allows logging another rejection.
     pub(crate) fn log_refusal(&self) -> bool {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.refusals.lock().take()
     }
 
-    /// Runs a task that is dropped when the node stops.
+    /// Spawns a task that is dropped when the node stops.
     pub(crate) fn spawn(
         &self,
         name: &'static str,
@@ -99,32 +101,33 @@ impl NodeContext {
         self.tasks.spawn_until_stop(name, task);
     }
 
-    /// Whether a peer is about to leave.
+    /// Returns whether `node` is draining.
     pub(crate) fn drains(&self, node: &NodeId) -> bool {
         self.membership.borrow().nodes.get(node).is_some_and(|state| state.draining)
     }
 
     pub(crate) fn random(&self) -> u64 {
-        self.rng.lock().unwrap_or_else(PoisonError::into_inner).random()
+        self.rng.lock().random()
     }
 
-    /// Between half of it and all of it, so that nodes do not act in step.
+    /// Returns a random duration between half of `pause` and `pause`, so that nodes do not act in
+    /// lockstep.
     pub(crate) fn jitter(&self, pause: Duration) -> Duration {
-        let share = self.rng.lock().unwrap_or_else(PoisonError::into_inner).random_range(0.5..1.0);
+        let share = self.rng.lock().random_range(0.5..1.0);
         pause.mul_f64(share)
     }
 
-    /// The next pause of a backoff, from the node's own seed.
+    /// Returns the next delay of `backoff`, using the node's seeded random number generator.
     pub(crate) fn next_pause(&self, backoff: &mut Backoff) -> Duration {
-        backoff.next_pause_with(&mut *self.rng.lock().unwrap_or_else(PoisonError::into_inner))
+        backoff.next_pause_with(&mut *self.rng.lock())
     }
 
-    /// Hands a channel to whoever accepts. It is refused when nobody knows its purpose, and when
-    /// too many wait.
+    /// Queues an incoming channel to be accepted. Rejects it if its purpose is unknown or the queue
+    /// is full.
     pub(crate) fn arrive(&self, arrival: Arrival) {
         if let (peer, Purpose::Unknown(unknown), _) = &arrival {
             let kind = unknown.kind;
-            tracing::warn!(node = %self.node, %peer, kind, "unknown purpose, refusing a channel");
+            tracing::warn!(node = %self.node, %peer, kind, "rejecting a channel with an unknown purpose");
             return arrival.2.refuse(crate::codes::PURPOSE);
         }
         let queue = if arrival.1 == Purpose::Report {
@@ -136,7 +139,7 @@ impl NodeContext {
         };
         if let Err(error) = queue.try_send(arrival) {
             let (peer, purpose, channel) = error.into_inner();
-            tracing::warn!(node = %self.node, %peer, ?purpose, "nobody accepts: channel refused");
+            tracing::warn!(node = %self.node, %peer, ?purpose, "accept queue is full, rejecting a channel");
             channel.refuse(crate::codes::BUSY);
         }
     }

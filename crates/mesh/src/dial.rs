@@ -1,8 +1,9 @@
-//! Keeps one link to each known peer: dials, shakes hands, waits for its loss, dials again.
+//! Maintains one link to each known peer: dials, exchanges hellos, and redials when the link is
+//! lost.
 //!
-//! The node with the smaller name dials at once, the other only when no link has come after a
-//! moment. Both may still dial at the same time; the peer table then keeps one of the two links,
-//! the same one at both ends.
+//! The node with the smaller id dials immediately, and the other dials only if no link appears
+//! within a grace period. If both still dial at the same time, the peer tables at both ends keep
+//! the same one of the two links.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,19 +26,19 @@ use crate::peer_table::Installed;
 use crate::proof::IdentityError;
 use crate::{review, tls};
 
-/// How long the node with the larger name waits to be dialled.
+/// Time that the node with the larger id waits to be dialed.
 const DIAL_GRACE: Duration = Duration::from_millis(200);
-/// A node that only gossip knew, and that was not seen for so long, is dialled no more.
+/// A node known only through gossip is no longer dialed once it has been gone for this long.
 const FORGET_TIMEOUT: Duration = Duration::from_secs(600);
-/// Even when someone waits for a peer, it is dialled no more often than this.
+/// Minimum interval between dials, even while a caller is waiting for the peer.
 const REDIAL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-/// Why a dial came to nothing.
+/// An error from establishing a link.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DialError {
     #[error("no address known")]
     NoAddress,
-    #[error("no answer within {0:?}")]
+    #[error("no response within {0:?}")]
     Timeout(Duration),
     #[error("{0}")]
     Identity(#[from] IdentityError),
@@ -52,8 +53,8 @@ pub(crate) enum DialError {
 }
 
 impl DialError {
-    /// Whether one of the two refuses the other, which passes by no waiting: a line that an
-    /// operator must see.
+    /// Returns whether one side rejected the other. Retrying does not fix a rejection, so it is
+    /// logged as a warning for the operator.
     fn is_refusal(&self) -> bool {
         match self {
             Self::Identity(_) | Self::NotAdmitted(_) => true,
@@ -69,14 +70,15 @@ impl DialError {
     }
 }
 
-/// The operator names a peer.
+/// Adds a peer from the operator's configuration, and starts dialing it if it is new.
 pub(crate) fn add_static(ctx: &Arc<NodeContext>, node: &NodeId, addr: SocketAddr) {
     if ctx.peers.add_static(node, addr) {
         ctx.spawn("dial", keep(ctx.clone(), node.clone()));
     }
 }
 
-/// An incarnation of a peer has said where it is.
+/// Records the address that an incarnation of a peer advertised, and starts dialing the peer if it
+/// is new.
 pub(crate) fn add_learned(
     ctx: &Arc<NodeContext>,
     node: &NodeId,
@@ -88,16 +90,16 @@ pub(crate) fn add_learned(
     }
 }
 
-/// Keeps a link to `peer` for as long as the node runs, or until it is forgotten.
+/// Maintains a link to `peer` until the node stops or the peer is removed.
 pub(crate) async fn keep(ctx: Arc<NodeContext>, peer: NodeId) {
     let wanted = ctx.peers.wanted(&peer);
     let mut backoff = Backoff::new(ctx.timings.redial_min, ctx.timings.redial_max);
     let mut last_seen = Instant::now();
     loop {
-        absence(&ctx, &peer).await;
+        wait_for_link_loss(&ctx, &peer).await;
         if !ctx.admission().names(&peer) {
-            ctx.peers.strike(&peer);
-            tracing::info!(node = %ctx.node, %peer, "not named any more, dialled no more");
+            ctx.peers.remove(&peer);
+            tracing::info!(node = %ctx.node, %peer, "peer was removed from the allowlist, no longer dialing it");
             return;
         }
         if ctx.membership.borrow().is_alive(&peer) {
@@ -107,7 +109,7 @@ pub(crate) async fn keep(ctx: Arc<NodeContext>, peer: NodeId) {
             return;
         }
         if ctx.node > peer {
-            presence(&ctx, &peer, ctx.jitter(DIAL_GRACE)).await;
+            wait_for_link(&ctx, &peer, ctx.jitter(DIAL_GRACE)).await;
         }
         if ctx.peers.link(&peer).is_some() {
             continue;
@@ -128,7 +130,7 @@ pub(crate) async fn keep(ctx: Arc<NodeContext>, peer: NodeId) {
                 }
                 tokio::time::sleep(REDIAL_INTERVAL_MIN).await;
                 tokio::select! {
-                    () = presence(&ctx, &peer, ctx.next_pause(&mut backoff)) => {}
+                    () = wait_for_link(&ctx, &peer, ctx.next_pause(&mut backoff)) => {}
                     () = wanted.notified() => {}
                 }
             }
@@ -136,8 +138,8 @@ pub(crate) async fn keep(ctx: Arc<NodeContext>, peer: NodeId) {
     }
 }
 
-/// Waits until there is no link.
-async fn absence(ctx: &NodeContext, peer: &NodeId) {
+/// Waits until there is no link to `peer`.
+async fn wait_for_link_loss(ctx: &NodeContext, peer: &NodeId) {
     let mut changes = ctx.peers.changes();
     while ctx.peers.link(peer).is_some() {
         if changes.changed().await.is_err() {
@@ -146,8 +148,8 @@ async fn absence(ctx: &NodeContext, peer: &NodeId) {
     }
 }
 
-/// Waits until there is a link, or for so long.
-async fn presence(ctx: &NodeContext, peer: &NodeId, at_most: Duration) {
+/// Waits until there is a link to `peer`, or until `at_most` has elapsed.
+async fn wait_for_link(ctx: &NodeContext, peer: &NodeId, at_most: Duration) {
     let mut changes = ctx.peers.changes();
     let linked =
         async { while ctx.peers.link(peer).is_none() && changes.changed().await.is_ok() {} };
@@ -165,12 +167,12 @@ async fn connect(ctx: &Arc<NodeContext>, peer: &NodeId) -> Result<(), DialError>
     config.transport_config(ctx.transport.clone());
     let connection = ctx.endpoint.connect_with(config, addr, tls::SERVER_NAME)?.await?;
     review::admit(ctx, peer, &connection)?;
-    let done = greet(ctx, peer, &connection).await;
+    let done = exchange_hellos(ctx, peer, &connection).await;
     match connection.close_reason() {
-        // The peer has said why, which tells more than that the stream broke.
+        // The peer's close reason is more informative than the stream error.
         Some(ConnectionError::ApplicationClosed(close)) if done.is_err() => {
             if close.error_code == codes::OUTLIVED {
-                ctx.rumours.outlived(String::from_utf8_lossy(&close.reason).into_owned());
+                ctx.peer_feedback.outlived(String::from_utf8_lossy(&close.reason).into_owned());
             }
             Err(ConnectionError::ApplicationClosed(close).into())
         }
@@ -178,7 +180,7 @@ async fn connect(ctx: &Arc<NodeContext>, peer: &NodeId) -> Result<(), DialError>
     }
 }
 
-async fn greet(
+async fn exchange_hellos(
     ctx: &Arc<NodeContext>,
     peer: &NodeId,
     connection: &Connection,
@@ -194,9 +196,9 @@ async fn greet(
     Ok(())
 }
 
-/// Two processes under one name, unless the earlier one has just died: its link would be silent, or
-/// the later one at the same address.
-fn warn_of_double(ctx: &NodeContext, dead: &Link, link: &Link) {
+/// Warns if two processes appear to run under one node id. After an ordinary restart, the old link
+/// would be silent or the new process would have the same address.
+fn warn_of_duplicate(ctx: &NodeContext, dead: &Link, link: &Link) {
     let [earlier, later] = [dead, link].map(|link| link.connection.remote_address());
     if dead.is_healthy() && dead.incarnation < link.incarnation && earlier != later {
         tracing::warn!(
@@ -204,13 +206,14 @@ fn warn_of_double(ctx: &NodeContext, dead: &Link, link: &Link) {
             peer = %link.peer,
             %earlier,
             %later,
-            "a later start of a node is taken instead of one that was heard just now: stop the earlier one if it still runs"
+            "a newer incarnation of a node replaced one that was still responding: stop the \
+             older process if it is still running"
         );
     }
 }
 
-/// Puts a new link into the peer table and serves it, whether it is kept or only finishes what was
-/// begun on it.
+/// Installs a new link in the peer table and serves it. A superseded link is also served, so that
+/// channels already opened on it can finish.
 pub(crate) fn install(
     ctx: &Arc<NodeContext>,
     link: Link,
@@ -225,9 +228,9 @@ pub(crate) fn install(
         Installed::Kept(_) | Installed::KeptForDead(_) => {
             match installed {
                 Installed::Kept(Some(replaced)) => ctx.spawn("retire", replaced.retire()),
-                // What waits on it should know now, not after its timeout.
+                // Close the dead link now, so that its users do not have to wait for a timeout.
                 Installed::KeptForDead(dead) => {
-                    warn_of_double(ctx, &dead, &link);
+                    warn_of_duplicate(ctx, &dead, &link);
                     dead.connection.close(codes::SUPERSEDED, b"superseded")
                 }
                 _ => {}

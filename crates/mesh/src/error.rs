@@ -1,35 +1,35 @@
-//! What can fail, and whether anything was done.
+//! Error types. Each documents whether the operation had any effect.
 
 use wire::NodeId;
 
-/// Why a node's mesh did not start. Nothing runs then.
+/// An error from starting the mesh. Nothing is left running.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The socket.
+    /// The UDP socket could not be bound.
     #[error("cannot bind {bind}: {error}")]
     Bind {
-        /// Where.
+        /// The bind address.
         bind: std::net::SocketAddr,
-        /// Why not.
+        /// The underlying error.
         error: std::io::Error,
     },
-    /// The certificate is not this node's, or not of this mesh.
+    /// The certificate does not belong to this node or to this mesh.
     #[error("this node's certificate: {0}")]
     Identity(#[from] crate::proof::IdentityError),
 }
 
-/// Why a channel could not be opened. Nobody at the peer has accepted it.
+/// An error from opening a channel. The peer has not accepted the channel.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    /// Nobody has told an address of it yet.
+    /// No address is known for the peer yet.
     #[error("{0}: no address known")]
     Unknown(NodeId),
-    /// Neither directly nor through a third region, within the deadline.
+    /// The peer could not be reached in time, either directly or through a third region.
     #[error("{peer}: unreachable: {why}")]
     Unreachable {
-        /// Whom.
+        /// The peer that could not be reached.
         peer: NodeId,
-        /// The last reason.
+        /// The error from the last attempt.
         why: String,
     },
     /// This node's mesh has stopped.
@@ -37,22 +37,23 @@ pub enum OpenError {
     Stopped,
 }
 
-/// Why frames could not be sent.
+/// An error from sending frames.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
-    /// Larger than [`wire::limits::MESH_FRAME_BYTES`]. It was not sent; the channel stays open.
+    /// The frame exceeds [`wire::limits::MESH_FRAME_BYTES`]. It was not sent, and the channel stays
+    /// open.
     #[error("a frame of {0} bytes is over the limit")]
     TooLarge(usize),
-    /// The peer reads no more, or the link is lost. The channel is over; whether the peer has seen
-    /// the last frames is unknown.
+    /// The peer stopped reading, or the link was lost. The channel is closed, and the peer may or
+    /// may not have received the last frames.
     #[error("the channel is broken: {0}")]
     Broken(String),
 }
 
-/// Why frames could not be received. The channel is over; all frames before were whole.
+/// An error from receiving frames. The channel is closed. All earlier frames were complete.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecvError {
-    /// The peer announced a frame over the limit: its stream was stopped.
+    /// The peer announced a frame that exceeds the size limit, so its stream was stopped.
     #[error("a frame of {0} bytes was announced, over the limit")]
     TooLarge(usize),
     /// The stream ended inside a frame.

@@ -1,29 +1,29 @@
-//! Frames on a byte stream: a length of four bytes, big endian, then so many bytes. Pure: no
-//! socket, no clock.
+//! Length-prefixed framing for a byte stream: a four-byte big-endian length, followed by that many
+//! bytes. Performs no I/O.
 
 use std::collections::VecDeque;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Bytes of the length.
+/// Size of the length prefix, in bytes.
 const PREFIX: usize = 4;
-/// Smaller frames are copied together into one buffer; larger ones travel as they are.
+/// Frames up to this size are copied into a shared buffer. Larger frames are sent without copying.
 const COPIED_BYTES_MAX: usize = 4 * 1024;
-/// How much memory is taken at once for small frames.
+/// Allocation size of the buffer for small frames.
 const TAIL_BYTES: usize = 16 * 1024;
 
-/// Frames that wait to be written.
+/// A buffer of encoded frames waiting to be written.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    /// Sealed, oldest first.
+    /// Completed chunks, oldest first.
     chunks: VecDeque<Bytes>,
-    /// Where small frames are gathered.
+    /// The buffer that collects length prefixes and small frames.
     tail: BytesMut,
     waiting: usize,
 }
 
 impl Outbox {
-    /// One more. The caller has checked its length.
+    /// Appends a frame. The caller must have checked its length.
     pub(crate) fn push(&mut self, frame: Bytes) {
         let length = u32::try_from(frame.len()).expect("frames are limited far below 4 GiB");
         let small = frame.len() <= COPIED_BYTES_MAX;
@@ -42,20 +42,20 @@ impl Outbox {
         }
     }
 
-    /// Bytes that wait.
+    /// Returns the number of buffered bytes.
     pub(crate) fn waiting(&self) -> usize {
         self.waiting
     }
 
-    /// All that waits, in order, for a vectored write. Tell with [`Outbox::written`] what became of
-    /// it.
+    /// Returns all buffered chunks in order, for a vectored write. Report the result with
+    /// [`Outbox::written`].
     pub(crate) fn chunks(&mut self) -> &mut [Bytes] {
         self.seal();
         self.chunks.make_contiguous()
     }
 
-    /// So many whole chunks are written, so many bytes in all. Of the next one the transport has
-    /// cut off what it took.
+    /// Records that `chunks` whole chunks and `bytes` bytes in total were written. The transport
+    /// must already have advanced a partially written chunk.
     pub(crate) fn written(&mut self, chunks: usize, bytes: usize) {
         self.chunks.drain(..chunks);
         self.waiting -= bytes;
@@ -68,19 +68,19 @@ impl Outbox {
     }
 }
 
-/// Frames of which parts have been read.
+/// A buffer that reassembles frames from received chunks.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     chunks: VecDeque<Bytes>,
     held: usize,
 }
 
-/// A length over the limit: the stream cannot be read on.
+/// A length prefix exceeds the limit. The rest of the stream cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TooLarge(pub(crate) usize);
 
 impl Inbox {
-    /// The next bytes of the stream.
+    /// Appends the next bytes of the stream.
     pub(crate) fn put(&mut self, chunk: Bytes) {
         if !chunk.is_empty() {
             self.held += chunk.len();
@@ -88,12 +88,12 @@ impl Inbox {
         }
     }
 
-    /// Nothing of a frame is held.
+    /// Returns whether no bytes are buffered.
     pub(crate) fn is_empty(&self) -> bool {
         self.held == 0
     }
 
-    /// The next whole frame.
+    /// Returns the next complete frame, if any.
     pub(crate) fn next(&mut self, limit: usize) -> Result<Option<Bytes>, TooLarge> {
         let Some(length) = self.length() else { return Ok(None) };
         if length > limit {
@@ -106,7 +106,7 @@ impl Inbox {
         Ok(Some(self.take(length)))
     }
 
-    /// All that is held, as one; for who goes on without frames.
+    /// Removes and returns all buffered bytes, for callers that continue without framing.
     pub(crate) fn rest(&mut self) -> Bytes {
         self.take(self.held)
     }
@@ -121,7 +121,7 @@ impl Inbox {
         Some(u32::from_be_bytes(prefix) as usize)
     }
 
-    /// So many bytes, which are there: without a copy when one chunk holds them.
+    /// Removes `count` bytes, which must be buffered. Does not copy if they are all in one chunk.
     fn take(&mut self, count: usize) -> Bytes {
         self.held -= count;
         let taken = match self.chunks.front_mut() {
@@ -129,7 +129,7 @@ impl Inbox {
             _ => {
                 let mut whole = BytesMut::with_capacity(count);
                 while whole.len() < count {
-                    let first = self.chunks.front_mut().expect("as much is held");
+                    let first = self.chunks.front_mut().expect("enough bytes are buffered");
                     let part = first.len().min(count - whole.len());
                     whole.put_slice(&first[..part]);
                     first.advance(part);
@@ -155,7 +155,7 @@ mod tests {
 
     const LIMIT: usize = 64 * 1024;
 
-    /// What the transport would carry, written in steps.
+    /// Drains `outbox` into `out` in writes of at most `step` bytes, as a transport would.
     fn drain(outbox: &mut Outbox, step: usize, out: &mut Vec<u8>) {
         while outbox.waiting() > 0 {
             let mut room = step;
@@ -175,7 +175,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn frames_survive_any_cutting_of_the_stream(
+        fn frames_round_trip_with_any_chunking_of_the_stream(
             sizes in proptest::collection::vec(
                 prop_oneof![0usize..300, 4000usize..5000, 0usize..40_000],
                 0..20,
@@ -204,7 +204,7 @@ mod tests {
         }
 
         #[test]
-        fn garbage_is_a_frame_or_too_large_and_never_a_panic(chunks: Vec<Vec<u8>>) {
+        fn arbitrary_input_yields_frames_or_a_size_error_and_never_panics(chunks: Vec<Vec<u8>>) {
             let mut inbox = Inbox::default();
             for chunk in chunks {
                 inbox.put(chunk.into());
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_over_the_limit_is_refused_before_its_bytes_are_there() {
+    fn an_oversized_length_is_rejected_before_the_payload_arrives() {
         let mut inbox = Inbox::default();
         inbox.put(Bytes::from_static(&[0, 1, 0]));
         assert_eq!(inbox.next(LIMIT), Ok(None));

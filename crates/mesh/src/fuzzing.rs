@@ -1,5 +1,4 @@
-//! What `tests/fuzz` reaches of this crate: its parsers of bytes from other nodes. Nothing else is
-//! built with it.
+//! Exposes this crate's parsers of untrusted peer input to `tests/fuzz`. Compiled only for fuzzing.
 
 use bytes::Bytes;
 use rustls_pki_types::CertificateDer;
@@ -9,18 +8,18 @@ use crate::ca::{CaError, MeshCa};
 use crate::frames::Inbox;
 use crate::proof::{self, IdentityError};
 
-pub use crate::gossip::fuzzing::{Listener, said};
+pub use crate::gossip::fuzzing::{Listener, sample_datagrams};
 
-/// Whom a certificate names, and its serial number.
+/// Returns the node id and serial number in a certificate.
 ///
 /// # Errors
-/// When it is none, or names no node.
+/// Fails if `der` is not a certificate or contains no valid node id.
 pub fn certificate(der: &[u8]) -> Result<(NodeId, String), IdentityError> {
     let der = CertificateDer::from(der);
     Ok((proof::node_of(&der)?, proof::serial_of(&der)?))
 }
 
-/// The certificate of a node, as a new authority issues it.
+/// Returns a certificate for `node`, issued by a new authority.
 ///
 /// # Errors
 /// See [`MeshCa::issue`].
@@ -28,7 +27,7 @@ pub fn issued(node: &NodeId) -> Result<Vec<u8>, CaError> {
     Ok(MeshCa::create()?.issue(node)?.chain[0].to_vec())
 }
 
-/// The frames of a stream that arrives in these parts, and whether it can be read on.
+/// Decodes a stream that arrives in `parts`. Returns its frames and whether decoding can continue.
 pub fn frames<'a>(parts: impl IntoIterator<Item = &'a [u8]>, limit: usize) -> (Vec<Bytes>, bool) {
     let (mut inbox, mut frames) = (Inbox::default(), Vec::new());
     for part in parts {

@@ -1,20 +1,20 @@
-//! Which nodes are alive: SWIM (foca), as datagrams on the links.
+//! Membership and failure detection with SWIM (the foca crate), over QUIC datagrams on the links.
 //!
-//! Every node is in two pools: that of its region, which detects a failure fast, and that of all
-//! nodes. A pool's datagram starts with the pool's tag. What a node says about itself must come
-//! over its own link. Draining is part of a node's identity there, so that it spreads as fast as
-//! any news.
+//! Every node is in two pools: its region's pool, which detects failures quickly, and the mesh-wide
+//! pool. Each datagram starts with its pool's tag. A node's statements about itself must arrive
+//! over its own link. The draining flag is part of a member's identity, so it spreads as fast as
+//! any other update.
 //!
-//! SWIM probes one node at a time, so the last of many that die at once would be found late. The
-//! links know earlier: a node whose link went silent here, and whom nobody reports to hear, is
-//! suspected without a probe. It has a short time to be heard again.
+//! SWIM probes one node at a time, so it is slow to detect many simultaneous failures. Link health
+//! reveals them sooner: if the link to a node goes silent and no peer reports a working link to it,
+//! the node is suspected without a probe. It then has a short grace period to recover.
 //!
-//! SWIM trusts whoever speaks, and a certificate can be stolen: what is believed stands in
-//! `belief`.
+//! SWIM trusts every sender, but a certificate can be stolen, so `filter` decides which updates to
+//! accept.
 //!
-//! SWIM suspects; it decides nothing.
+//! Membership is only a hint. It never decides ownership.
 
-mod belief;
+mod filter;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 pub(crate) mod handle;
@@ -34,16 +34,16 @@ use crate::context::NodeContext;
 use crate::dial;
 use crate::incarnation;
 use crate::membership::Membership;
-use belief::Senses;
+use filter::LocalView;
 pub(crate) use member::Member;
-use pool::{Pool, Refused, Scope};
+use pool::{DropReason, Pool, Scope};
 
-/// How often nodes that are known but not members are asked to let us in.
+/// Interval between announcements to known nodes that are not members.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
-/// How often it is looked who is not heard any more, beside each change of a link.
+/// Interval between checks for silent nodes. The check also runs whenever a link changes.
 const SUSPECT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The gossip of one node.
+/// A node's gossip task.
 pub(crate) struct Gossip {
     ctx: Arc<NodeContext>,
     pools: [Pool; 2],
@@ -86,7 +86,8 @@ impl Gossip {
                     Some(Event::Leave(done)) => {
                         self.leave();
                         let _ = done.send(());
-                        // Not one word more: a member that hears itself called dead comes back.
+                        // Stop immediately. A member that received news of its own death would
+                        // refute it and rejoin.
                         return;
                     }
                     Some(event) => self.on(event),
@@ -125,17 +126,18 @@ impl Gossip {
                     return;
                 };
                 match pool.receive(&from, &body, &*self.ctx) {
-                    Ok(is_my_death) => {
-                        if is_my_death {
-                            self.ctx.rumours.dead(&from);
+                    Ok(declares_me_dead) => {
+                        if declares_me_dead {
+                            self.ctx.peer_feedback.dead(&from);
                         }
                     }
-                    Err(Refused::Malformed(error)) => {
+                    Err(DropReason::Malformed(error)) => {
                         tracing::debug!(peer = %from, error, "malformed gossip dropped")
                     }
-                    Err(Refused::Claim(claimed)) => {
+                    Err(DropReason::Claim(claimed)) => {
                         if self.ctx.log_refusal() {
-                            tracing::warn!(peer = %from, %claimed, "gossip dropped: in the name of another node, or of a day ahead");
+                            tracing::warn!(peer = %from, %claimed, "gossip dropped: the sender claimed another node's id or an \
+                             incarnation more than a day ahead");
                         }
                     }
                 }
@@ -151,7 +153,7 @@ impl Gossip {
             Event::Left { peer, incarnation } => {
                 let left =
                     |member: &Member| member.node == peer && member.incarnation <= incarnation;
-                self.pools.iter_mut().for_each(|pool| pool.strike(left));
+                self.pools.iter_mut().for_each(|pool| pool.declare_down(left));
             }
             Event::Leave(_) => self.leave(),
             Event::Lie => self.pools.iter_mut().for_each(Pool::lie),
@@ -163,39 +165,39 @@ impl Gossip {
         self.post();
     }
 
-    /// Suspects nodes that nobody hears, and gives them up if that lasts.
+    /// Suspects nodes that no peer receives packets from, and declares them down if that persists.
     fn suspect(&mut self) {
         let (now, unheard) = (Instant::now(), self.ctx.peers.unheard());
         let admission = self.ctx.admission();
         for pool in &mut self.pools {
-            pool.strike(|member| !admission.names(&member.node));
+            pool.declare_down(|member| !admission.names(&member.node));
             pool.judge(&unheard, now, self.ctx.timings.unheard);
         }
     }
 
-    /// Asks every known node that is not a member to let this one in. Those that are down are asked
-    /// for ever, too.
+    /// Sends a join request to every known node that is not a member. Nodes that are down are
+    /// retried indefinitely.
     fn announce(&mut self) {
         for (node, addr) in self.ctx.peers.addresses() {
             self.pools.iter_mut().for_each(|pool| pool.announce(&node, addr));
         }
     }
 
-    /// Sends what the pools want to send, over links that are up; the rest is lost, as on any
-    /// network.
+    /// Sends the pools' outgoing datagrams. Datagrams for peers without a link are dropped, which
+    /// SWIM tolerates as packet loss.
     fn post(&mut self) {
         for pool in &mut self.pools {
             for (to, datagram) in pool.outgoing() {
                 let Some(link) = self.ctx.peers.link(&to) else { continue };
                 if let Err(error) = link.connection.send_datagram(datagram) {
-                    tracing::debug!(node = %self.ctx.node, peer = %to, %error, "gossip not sent");
+                    tracing::debug!(node = %self.ctx.node, peer = %to, %error, "failed to send gossip");
                 }
             }
         }
     }
 
-    /// Publishes which nodes are alive, when that has changed. A node met in one pool is dialled,
-    /// and then asked into the other.
+    /// Publishes the membership if it has changed. A node discovered in one pool is dialed, and is
+    /// then sent a join request for the other pool.
     fn publish(&mut self) {
         let changed = self.pools.each_mut().map(Pool::take_changed);
         if !changed.contains(&true) {
@@ -221,12 +223,12 @@ impl Gossip {
     }
 }
 
-impl Senses for NodeContext {
+impl LocalView for NodeContext {
     fn admits(&self, node: &NodeId) -> bool {
         self.admission().names(node)
     }
 
-    fn hears(&self, node: &NodeId) -> bool {
+    fn has_healthy_link(&self, node: &NodeId) -> bool {
         self.peers.link(node).is_some_and(|link| link.is_healthy())
     }
 

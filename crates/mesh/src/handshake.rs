@@ -1,4 +1,5 @@
-//! The greeting on a new link: both say who they are, and must be what their certificates prove.
+//! The hello exchange on a new link. Each side states its identity, which must match its
+//! certificate.
 
 use std::net::SocketAddr;
 
@@ -13,18 +14,20 @@ use crate::context::NodeContext;
 use crate::error::{RecvError, SendError};
 use crate::incarnation;
 
-/// Why a greeting failed. The connection is closed then.
+/// An error from the hello exchange. The connection is closed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HandshakeError {
-    #[error("the node claims to be {claimed}, its certificate proves {proven}")]
+    #[error("the node claims to be {claimed}, but its certificate is for {proven}")]
     Claim { claimed: NodeId, proven: NodeId },
     #[error("{0}")]
-    World(#[from] OtherWorld),
-    #[error("the clock of {node} is more than a day ahead of this node's: set both")]
+    World(#[from] WorldMismatch),
+    #[error("the clock of {node} is more than a day ahead of this node's: synchronize both clocks")]
     Clock { node: NodeId },
-    #[error("a later start of {node} is linked, which runs at {addr}: stop one of the two")]
+    #[error(
+        "a newer incarnation of {node} is connected from {addr}: stop one of the two processes"
+    )]
     Outlived { node: NodeId, addr: SocketAddr },
-    #[error("no hello came")]
+    #[error("no hello was received")]
     Missing,
     #[error("{0}")]
     Malformed(#[from] CodecError),
@@ -34,30 +37,31 @@ pub(crate) enum HandshakeError {
     Recv(#[from] RecvError),
 }
 
-/// The founding values of a zone differ: the two nodes would give the same users other
+/// The nodes disagree on a zone's founding values, so they would map the same users to different
 /// conversations.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{node} has other founding regions or shards for zone {}: give all nodes the world that the data was founded with, and restart them", zone.0
+    "{node} has different founding regions or shards for zone {}: give all nodes the world \
+     file that the data was created with, and restart them", zone.0
 )]
-pub(crate) struct OtherWorld {
+pub(crate) struct WorldMismatch {
     pub(crate) node: String,
     pub(crate) zone: ZoneId,
 }
 
-/// Whether two nodes agree on what must never differ. A zone that only one of them knows is no
-/// difference: worlds change node by node.
-pub(crate) fn fits(ours: &WorldDigests, theirs: &WorldDigests) -> Result<(), OtherWorld> {
+/// Checks that two nodes agree on the founding values of every zone that both know. Zones that only
+/// one node knows are ignored, because world files are rolled out one node at a time.
+pub(crate) fn fits(ours: &WorldDigests, theirs: &WorldDigests) -> Result<(), WorldMismatch> {
     let differs = |(zone, founding): &&(ZoneId, u64)| {
         theirs.founding.iter().any(|(other, value)| other == zone && value != founding)
     };
     match ours.founding.iter().find(differs) {
-        Some((zone, _)) => Err(OtherWorld { node: "the peer".to_owned(), zone: *zone }),
+        Some((zone, _)) => Err(WorldMismatch { node: "the peer".to_owned(), zone: *zone }),
         None => Ok(()),
     }
 }
 
-/// Who this node says it is.
+/// Builds this node's hello.
 pub(crate) fn hello(ctx: &NodeContext, connection: u64, lost: Option<u64>) -> Hello {
     Hello {
         node: ctx.node.clone(),
@@ -71,7 +75,7 @@ pub(crate) fn hello(ctx: &NodeContext, connection: u64, lost: Option<u64>) -> He
     }
 }
 
-/// Says hello, after the head when this side opened the stream.
+/// Sends a hello, preceded by the stream header if this side opened the stream.
 pub(crate) async fn send_hello(
     control: &mut Channel,
     head: Option<&StreamHeader>,
@@ -84,12 +88,13 @@ pub(crate) async fn send_hello(
     Ok(sender.send(Notice::Hello(hello).to_bytes()).await?)
 }
 
-/// The next frame of the control stream.
+/// Receives the next frame from the control stream.
 pub(crate) async fn recv_frame(control: &mut Channel) -> Result<bytes::Bytes, HandshakeError> {
     control.halves().1.recv_up_to(HEADER_BYTES_MAX).await?.ok_or(HandshakeError::Missing)
 }
 
-/// Hears the peer's hello. One that does not fit closes the connection, and both ends say why.
+/// Receives and validates the peer's hello. If validation fails, closes the connection with the
+/// reason, so that both ends can log it.
 pub(crate) async fn recv_hello(
     ctx: &NodeContext,
     connection: &Connection,
@@ -99,13 +104,13 @@ pub(crate) async fn recv_hello(
     let Notice::Hello(hello) = Notice::from_bytes(&recv_frame(control).await?)? else {
         return Err(HandshakeError::Missing);
     };
-    let Err((error, code)) = examine(ctx, proven, &hello) else { return Ok(hello) };
+    let Err((error, code)) = validate_hello(ctx, proven, &hello) else { return Ok(hello) };
     connection.close(code, error.to_string().as_bytes());
     Err(error)
 }
 
-/// What is wrong with a hello, and the code that says so.
-fn examine(
+/// Validates a hello. On failure, returns the error and the close code to send.
+fn validate_hello(
     ctx: &NodeContext,
     proven: &NodeId,
     hello: &Hello,
@@ -115,8 +120,8 @@ fn examine(
         return Err((HandshakeError::Claim { claimed, proven }, codes::CLAIM));
     }
     fits(&ctx.world.borrow(), &hello.world).map_err(|other| {
-        let other = OtherWorld { node: proven.to_string(), ..other };
-        (HandshakeError::World(other), codes::OTHER_WORLD)
+        let other = WorldMismatch { node: proven.to_string(), ..other };
+        (HandshakeError::World(other), codes::WORLD_MISMATCH)
     })?;
     if hello.incarnation > incarnation::latest() {
         return Err((HandshakeError::Clock { node: proven.clone() }, codes::CLOCK));

@@ -1,4 +1,4 @@
-//! Nodes that lie, and streams that are garbage: each against a node that runs as in production.
+//! Tests a node with production behavior against impersonating peers and malformed streams.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,7 @@ fn start(ca: &MeshCa, name: &str) -> Mesh {
     Mesh::start(options(ca, name)).unwrap()
 }
 
-/// A peer made by hand: it has a certificate, and says what it likes.
+/// A hand-driven peer that has a valid certificate and can send anything.
 pub(crate) struct Rogue {
     name: NodeId,
     pub(crate) endpoint: Endpoint,
@@ -66,7 +66,8 @@ impl Rogue {
         Ok(Self { name: node(name), endpoint, connection })
     }
 
-    /// Says hello as somebody; the control stream must be kept.
+    /// Sends a hello that claims the given id. The caller must keep the returned control stream
+    /// open.
     pub(crate) async fn say_hello_as(&self, claimed: &NodeId) -> Channel {
         self.say(self.hello(claimed)).await
     }
@@ -84,7 +85,7 @@ impl Rogue {
         }
     }
 
-    /// Says this hello.
+    /// Sends the given hello.
     pub(crate) async fn say(&self, hello: Hello) -> Channel {
         let (send, recv) = self.connection.open_bi().await.unwrap();
         let mut control = Channel::direct(node("r9/core/9"), send, recv, None);
@@ -101,14 +102,14 @@ impl Rogue {
         (rogue, control)
     }
 
-    /// Opens a stream with these bytes, and tells how it ended.
+    /// Opens a stream, writes `bytes`, and returns the error with which the stream ends.
     async fn stream(&self, bytes: &[u8]) -> ReadError {
         let (mut send, mut recv) = self.connection.open_bi().await.unwrap();
         send.write_all(bytes).await.unwrap();
         timeout(DEADLINE, recv.read_chunk(1, true)).await.unwrap().unwrap_err()
     }
 
-    /// An honest channel on the same connection.
+    /// Opens a well-formed channel on the same connection.
     async fn opens(&self, mesh: &Mesh) -> (Channel, Channel) {
         let (send, recv) = self.connection.open_bi().await.unwrap();
         let mut channel = Channel::direct(mesh.node().clone(), send, recv, None);
@@ -120,7 +121,7 @@ impl Rogue {
 }
 
 #[tokio::test]
-async fn a_task_of_the_mesh_that_panics_is_named() {
+async fn a_panicked_mesh_task_is_reported_by_name() {
     let mesh = start(&MeshCa::create().unwrap(), "r1/core/1");
     mesh.ctx().spawn("unlucky", async { panic!("as planned") });
     while mesh.panicked().is_empty() {
@@ -130,7 +131,7 @@ async fn a_task_of_the_mesh_that_panics_is_named() {
 }
 
 #[tokio::test]
-async fn a_claim_that_differs_from_the_certificate_closes_the_connection_and_says_why() {
+async fn an_id_that_differs_from_the_certificate_closes_the_connection_with_a_reason() {
     let ca = MeshCa::create().unwrap();
     let mesh = start(&ca, "r1/core/1");
     for claimed in ["r2/core/7", "r1/edge/7", "r1/core/8"] {
@@ -149,22 +150,22 @@ async fn a_claim_that_differs_from_the_certificate_closes_the_connection_and_say
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_authority_is_refused_on_both_sides() {
+async fn a_certificate_from_another_authority_is_rejected_on_both_sides() {
     let (ours, theirs) = (MeshCa::create().unwrap(), MeshCa::create().unwrap());
     let mesh = start(&ours, "r1/core/1");
-    // The dialler refuses the acceptor.
+    // The dialer rejects the acceptor.
     assert!(matches!(
         Rogue::connect(&theirs, "r2/core/1", &mesh).await,
         Err(ConnectionError::TransportError(_))
     ));
-    // The acceptor refuses a dialler that trusts it.
+    // The acceptor rejects the dialer, even though the dialer trusts the acceptor.
     let both = MixedIdentity { issued_by: &theirs, trusts: &ours };
     let closed = both.dial(&mesh).await;
     assert!(matches!(closed, ConnectionError::ConnectionClosed(_)), "{closed}");
     assert!(mesh.links().is_empty());
 }
 
-/// A certificate of one authority, and trust in another.
+/// An identity that is issued by one authority but trusts another.
 struct MixedIdentity<'a> {
     issued_by: &'a MeshCa,
     trusts: &'a MeshCa,
@@ -179,7 +180,8 @@ impl MixedIdentity<'_> {
         let endpoint = Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
         let config = ClientConfig::new(Arc::new(tls.quic_client(to.node()).unwrap()));
         match endpoint.connect_with(config, to.local_addr(), SERVER_NAME).unwrap().await {
-            // The client's half of the handshake ends before the server has seen its certificate.
+            // The client completes its half of the handshake before the server has verified its
+            // certificate.
             Ok(connection) => timeout(DEADLINE, connection.closed()).await.unwrap(),
             Err(error) => error,
         }
@@ -187,7 +189,7 @@ impl MixedIdentity<'_> {
 }
 
 #[tokio::test]
-async fn whoever_answers_in_place_of_the_dialled_node_gets_no_link() {
+async fn a_different_node_at_the_dialed_address_gets_no_link() {
     let ca = MeshCa::create().unwrap();
     let (mesh, other) = (start(&ca, "r1/core/1"), start(&ca, "r1/core/5"));
     mesh.add_peer(&node("r1/core/6"), other.local_addr());
@@ -198,7 +200,7 @@ async fn whoever_answers_in_place_of_the_dialled_node_gets_no_link() {
 }
 
 #[tokio::test]
-async fn a_node_does_not_start_with_the_certificate_of_another() {
+async fn a_node_does_not_start_with_the_certificate_of_another_node() {
     let ca = MeshCa::create().unwrap();
     let identity = ca.issue(&node("r1/core/2")).unwrap();
     let options = MeshOptions::new(
@@ -230,7 +232,7 @@ async fn garbage_on_a_stream_resets_that_stream_and_no_other() {
     ] {
         assert_eq!(rogue.stream(&bytes).await, ReadError::Reset(code), "{bytes:?}");
     }
-    // What comes "through a relay" and is no TLS ends, whatever it is.
+    // A stream marked as relayed is closed if it does not contain TLS.
     let relayed =
         [framed(&StreamHeader::Relayed(node("r3/core/1")).to_bytes()), vec![0x55; 500]].concat();
     let ended = timeout(DEADLINE, async {
@@ -238,7 +240,7 @@ async fn garbage_on_a_stream_resets_that_stream_and_no_other() {
         send.write_all(&relayed).await.unwrap();
         while let Ok(Some(_)) = recv.read_chunk(1000, true).await {}
     });
-    ended.await.expect("an end");
+    ended.await.expect("the malformed relayed stream is closed");
 
     let (mut to, mut from) = (honest.split().0, arrived.split().1);
     to.send(Bytes::from_static(b"unharmed")).await.unwrap();
@@ -249,7 +251,7 @@ async fn garbage_on_a_stream_resets_that_stream_and_no_other() {
 }
 
 #[tokio::test]
-async fn an_oversize_frame_stops_its_channel_only_and_is_told_to_both() {
+async fn an_oversized_frame_stops_only_its_channel_and_both_ends_get_an_error() {
     let ca = MeshCa::create().unwrap();
     let mesh = start(&ca, "r1/core/1");
     let (rogue, _control) = Rogue::shaken_hands(&ca, "r2/core/7", &mesh).await;
@@ -263,7 +265,7 @@ async fn an_oversize_frame_stops_its_channel_only_and_is_told_to_both() {
         timeout(DEADLINE, raw.send.stopped()).await.unwrap().unwrap(),
         Some(codes::MALFORMED)
     );
-    // A frame that is cut short is told from a clean end.
+    // A truncated frame is distinguished from a clean end of the stream.
     let (channel, arrived) = rogue.opens(&mesh).await;
     let mut raw = channel.into_raw().unwrap();
     raw.send.write_all(&[0, 0, 0, 9, 1, 2, 3]).await.unwrap();
@@ -272,7 +274,7 @@ async fn an_oversize_frame_stops_its_channel_only_and_is_told_to_both() {
         timeout(DEADLINE, arrived.split().1.recv()).await.unwrap().unwrap_err(),
         RecvError::Torn
     );
-    // And whoever sends into a stopped channel is told.
+    // Sending on a stopped channel returns an error.
     let (channel, arrived) = rogue.opens(&mesh).await;
     channel.refuse(VarInt::from_u32(77));
     let mut sender = arrived.split().0;
@@ -289,14 +291,14 @@ async fn an_oversize_frame_stops_its_channel_only_and_is_told_to_both() {
 }
 
 #[tokio::test]
-async fn gossip_in_the_name_of_another_node_is_dropped() {
+async fn gossip_that_impersonates_another_node_is_dropped() {
     let ca = MeshCa::create().unwrap();
     let mesh = start(&ca, "r1/core/1");
     let (rogue, _control) = Rogue::shaken_hands(&ca, "r2/core/7", &mesh).await;
     let announce = |claimed: &str| {
         let member =
             |name: &str| (node(name), rogue.endpoint.local_addr().unwrap(), 1u64, 0u32, false);
-        // As foca has it: source, its incarnation, destination, and the message's number
+        // foca's header layout: source, source incarnation, destination, and message type
         // (announce).
         let header =
             postcard::to_stdvec(&(member(claimed), 0u16, member("r1/core/1"), 6u32)).unwrap();

@@ -1,11 +1,12 @@
-//! Starts of nodes are numbered by the wall clock, in milliseconds: how far ahead one may lie.
+//! The upper bound on incarnations. An incarnation identifies one run of a node by its wall-clock
+//! start time, in milliseconds.
 
 use tasks::clock;
 
-/// How far ahead of the clock a start may be numbered to be believed, in milliseconds: a day.
+/// Maximum accepted lead of an incarnation over the local clock, in milliseconds (one day).
 pub(crate) const AHEAD_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// The largest number that a start may have now.
+/// Returns the largest incarnation that is currently accepted.
 pub(crate) fn latest() -> u64 {
     clock::unix_ms().saturating_add(AHEAD_MS)
 }

@@ -1,7 +1,8 @@
-//! Who has a certificate and is not what it should be: unnamed, revoked, of another world, a liar,
-//! a second process of the same name. And strangers who have none.
+//! Tests against peers that have a certificate but are unlisted, revoked, configured with a
+//! different world, sending false gossip, or duplicating a node id. Also covers unauthenticated
+//! clients.
 
-#![expect(clippy::disallowed_types, reason = "a stranger brings a socket of its own")]
+#![expect(clippy::disallowed_types, reason = "the unauthenticated client uses its own socket")]
 
 use std::collections::BTreeSet;
 use std::net::UdpSocket;
@@ -44,7 +45,7 @@ async fn sees(mesh: &Mesh, other: &str, is_alive: bool) {
 }
 
 #[tokio::test]
-async fn a_node_that_nobody_names_gets_no_link_although_the_authority_knows_it() {
+async fn an_unlisted_node_gets_no_link_despite_a_valid_certificate() {
     let ca = MeshCa::create().unwrap();
     let mut options = options(&ca, "r1/core/1");
     options.admission = only(&["r1/core/1", "r2/core/1"]);
@@ -57,7 +58,7 @@ async fn a_node_that_nobody_names_gets_no_link_although_the_authority_knows_it()
 }
 
 #[tokio::test]
-async fn who_is_struck_out_or_revoked_loses_its_link_and_comes_back_when_named_again() {
+async fn an_unlisted_or_revoked_node_loses_its_link_and_reconnects_when_readmitted() {
     let ca = MeshCa::create().unwrap();
     let one = Mesh::start(options(&ca, "r1/core/1")).unwrap();
     let mut theirs = options(&ca, "r2/core/1");
@@ -78,7 +79,7 @@ async fn who_is_struck_out_or_revoked_loses_its_link_and_comes_back_when_named_a
 }
 
 #[tokio::test]
-async fn a_link_that_the_authorities_prove_no_more_is_closed() {
+async fn a_link_is_closed_when_its_certificate_is_no_longer_trusted() {
     let (ours, next) = (MeshCa::create().unwrap(), MeshCa::create().unwrap());
     let one = Mesh::start(options(&ours, "r1/core/1")).unwrap();
     let mut theirs = options(&ours, "r2/core/1");
@@ -92,7 +93,7 @@ async fn a_link_that_the_authorities_prove_no_more_is_closed() {
 }
 
 #[tokio::test]
-async fn a_node_of_another_world_or_of_another_time_is_refused_in_words() {
+async fn a_node_with_a_mismatched_world_or_clock_is_rejected_with_a_reason() {
     let ca = MeshCa::create().unwrap();
     let mut options = options(&ca, "r1/core/1");
     options.world = WorldDigests { digest: 1, founding: vec![(ZoneId(1), 7), (ZoneId(2), 8)] };
@@ -102,7 +103,7 @@ async fn a_node_of_another_world_or_of_another_time_is_refused_in_words() {
     let hello = wire::stream::Hello { world, ..rogue.hello(&node("r2/core/7")) };
     let _control = rogue.say(hello).await;
     let (code, why) = refused(&rogue).await;
-    assert_eq!(code, codes::OTHER_WORLD);
+    assert_eq!(code, codes::WORLD_MISMATCH);
     assert!(why.contains("r2/core/7") && why.contains("zone 2"), "{why}");
 
     let rogue = Rogue::connect(&ca, "r2/core/7", &mesh).await.unwrap();
@@ -113,7 +114,7 @@ async fn a_node_of_another_world_or_of_another_time_is_refused_in_words() {
     assert_eq!(code, codes::CLOCK);
     assert!(why.contains("clock"), "{why}");
 
-    // Anything else that differs is told, no more.
+    // Any other difference between the worlds is only reported.
     let rogue = Rogue::connect(&ca, "r2/core/7", &mesh).await.unwrap();
     let _control = rogue.say(rogue.hello(&node("r2/core/7"))).await;
     timeout(DEADLINE, async {
@@ -126,7 +127,7 @@ async fn a_node_of_another_world_or_of_another_time_is_refused_in_words() {
 }
 
 #[tokio::test]
-async fn of_two_processes_of_one_name_the_later_stays_and_the_earlier_is_told() {
+async fn the_newer_of_two_processes_with_one_id_wins_and_the_older_is_notified() {
     let ca = MeshCa::create().unwrap();
     let one = Mesh::start(options(&ca, "r1/core/1")).unwrap();
     let start = |incarnation: u64| {
@@ -149,10 +150,10 @@ async fn of_two_processes_of_one_name_the_later_stays_and_the_earlier_is_told() 
     assert!(why.contains(&later.local_addr().to_string()), "{why}");
     assert_eq!(later.outlived(), None);
     let known = one.membership().borrow().nodes[&node("r2/core/1")].incarnation;
-    assert_eq!(known, now, "the later one is taken");
+    assert_eq!(known, now, "the newer incarnation wins");
 }
 
-/// A datagram as foca writes it, with news.
+/// Encodes a gossip datagram with the given updates, in foca's format.
 fn gossip(from: &Member, to: &Member, news: &[foca::Member<Member>]) -> Bytes {
     let header = foca::Header {
         src: from.clone(),
@@ -168,9 +169,10 @@ fn gossip(from: &Member, to: &Member, news: &[foca::Member<Member>]) -> Bytes {
     bytes.into()
 }
 
-/// What one certificate of any node did to a whole mesh: every core down, with the highest numbers.
+/// Regression test: any node's certificate used to be enough to declare every core down with the
+/// highest incarnations.
 #[tokio::test]
-async fn a_liar_takes_nobody_out_of_the_mesh() {
+async fn false_gossip_cannot_remove_nodes_from_the_mesh() {
     let ca = MeshCa::create().unwrap();
     let one = Mesh::start(options(&ca, "r1/core/1")).unwrap();
     let mut theirs = options(&ca, "r2/core/1");
@@ -207,13 +209,16 @@ async fn a_liar_takes_nobody_out_of_the_mesh() {
         assert!(now.is_serving(&node("r2/core/1")), "{now:?}");
         assert!(two.membership().borrow().is_serving(&node("r1/core/1")));
     }
-    assert!(one.held_dead_by().contains(&node("r3/edge/9")), "it is told what was said of it");
+    assert!(
+        one.held_dead_by().contains(&node("r3/edge/9")),
+        "the node records who declared it dead"
+    );
     assert!(incarnation(&one, "r1/core/1") < clock::unix_ms() + 24 * 3_600_000);
 }
 
-/// A stranger's first packet, from an address of no node, and what comes back.
+/// Sends an initial packet from an unknown address and inspects the response.
 #[tokio::test]
-async fn a_stranger_must_show_where_it_is_before_it_costs_anything() {
+async fn an_unknown_address_must_pass_address_validation_before_a_handshake() {
     let ca = MeshCa::create().unwrap();
     let mesh = Mesh::start(options(&ca, "r1/core/1")).unwrap();
     let relay = UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -239,5 +244,5 @@ async fn a_stranger_must_show_where_it_is_before_it_costs_anything() {
     let (sent, got, is_retry, more) =
         tokio::task::spawn_blocking(|| first.join().unwrap()).await.unwrap();
     assert!(is_retry && !more, "one Retry, and no handshake");
-    assert!(got < sent, "{sent} bytes bring {got} back");
+    assert!(got < sent, "a packet of {sent} bytes triggered a response of {got} bytes");
 }

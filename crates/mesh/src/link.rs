@@ -1,9 +1,10 @@
-//! One direct connection with one peer, from its greeting to its loss.
+//! The state of one direct connection to a peer.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quinn::Connection;
 use tasks::clock;
 use tokio::sync::Notify;
@@ -14,28 +15,28 @@ use wire::version::Features;
 use crate::codes;
 use crate::wall_clock::signed_difference;
 
-/// A superseded link is not closed before this: the peer may just be opening something on it.
+/// Minimum time that a superseded link stays open, because the peer may be opening a channel on it.
 const RETIRE_GRACE: Duration = Duration::from_secs(2);
 
-/// A connection whose peer is proven and has said hello.
+/// A connection to an authenticated peer that has completed the hello exchange.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) peer: NodeId,
     pub(crate) connection: Connection,
-    /// The dialler's name for it.
+    /// The link id chosen by the dialer.
     pub(crate) id: u64,
-    /// The one of the two with the smaller name dialled it.
+    /// Whether the node with the smaller id dialed this link.
     pub(crate) dialled_by_smaller: bool,
-    /// Of the peer.
+    /// The peer's incarnation.
     pub(crate) incarnation: u64,
-    /// Of the peer.
+    /// The features that the peer supports.
     pub(crate) features: Features,
-    /// Of the peer, as it said last.
+    /// The world that the peer last reported.
     world: Mutex<WorldDigests>,
-    /// The peer's wall clock minus ours, milliseconds; none while it has not said.
+    /// The peer's wall clock minus ours, in milliseconds. `None` until the peer reports its time.
     clock_difference: Mutex<Option<i64>>,
     healthy: AtomicBool,
-    heard_lately: AtomicBool,
+    recently_active: AtomicBool,
     uses: AtomicUsize,
     unused: Notify,
 }
@@ -58,85 +59,86 @@ impl Link {
             world: Mutex::new(theirs.world.clone()),
             clock_difference: Mutex::default(),
             healthy: AtomicBool::new(true),
-            heard_lately: AtomicBool::new(true),
+            recently_active: AtomicBool::new(true),
             uses: AtomicUsize::new(0),
             unused: Notify::new(),
         }
     }
 
-    /// The peer's world.
+    /// Returns the world that the peer last reported.
     pub(crate) fn world(&self) -> WorldDigests {
-        self.world.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.world.lock().clone()
     }
 
-    /// The peer has another one now.
+    /// Records that the peer's world has changed.
     pub(crate) fn set_world(&self, world: WorldDigests) {
-        *self.world.lock().unwrap_or_else(PoisonError::into_inner) = world;
+        *self.world.lock() = world;
     }
 
-    /// The peer's wall clock minus ours, milliseconds.
+    /// Returns the peer's wall clock minus ours, in milliseconds.
     pub(crate) fn clock_difference(&self) -> Option<i64> {
-        *self.clock_difference.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.clock_difference.lock()
     }
 
-    /// Our own clock has leapt by so much, milliseconds.
+    /// Adjusts the clock offset after the local clock has jumped by `leapt` milliseconds.
     pub(crate) fn clock_has_leapt(&self, leapt: i64) {
-        let mut difference = self.clock_difference.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut difference = self.clock_difference.lock();
         *difference = difference.map(|difference| difference.saturating_sub(leapt));
     }
 
-    /// The peer has said what time it is there, half a round trip ago.
+    /// Records the peer's reported time, assuming that it was sent half a round trip ago.
     pub(crate) fn set_clock(&self, theirs: u64) {
         let way = u64::try_from(self.rtt().as_millis() / 2).unwrap_or_default();
         let difference = signed_difference(theirs.saturating_add(way), clock::unix_ms());
-        *self.clock_difference.lock().unwrap_or_else(PoisonError::into_inner) = Some(difference);
+        *self.clock_difference.lock() = Some(difference);
     }
 
-    /// Something was heard on it lately.
+    /// Returns whether the link is open and has received a packet recently.
     pub(crate) fn is_healthy(&self) -> bool {
         self.healthy.load(Ordering::Acquire) && self.connection.close_reason().is_none()
     }
 
-    /// Returns what it was before.
+    /// Sets the flag and returns its previous value.
     pub(crate) fn set_healthy(&self, healthy: bool) -> bool {
         self.healthy.swap(healthy, Ordering::AcqRel)
     }
 
-    /// Something was heard on it so lately that a node shut out since would still be believed alive.
-    pub(crate) fn is_heard_lately(&self) -> bool {
-        self.heard_lately.load(Ordering::Acquire) && self.connection.close_reason().is_none()
+    /// Like `is_healthy`, but expires one health check earlier: before a node that was cut off
+    /// since the last packet could be declared dead.
+    pub(crate) fn is_recently_active(&self) -> bool {
+        self.recently_active.load(Ordering::Acquire) && self.connection.close_reason().is_none()
     }
 
-    /// Returns what it was before.
-    pub(crate) fn set_heard_lately(&self, heard_lately: bool) -> bool {
-        self.heard_lately.swap(heard_lately, Ordering::AcqRel)
+    /// Sets the flag and returns its previous value.
+    pub(crate) fn set_recently_active(&self, recently_active: bool) -> bool {
+        self.recently_active.swap(recently_active, Ordering::AcqRel)
     }
 
-    /// The smoothed round trip.
+    /// Returns the smoothed round-trip time.
     pub(crate) fn rtt(&self) -> Duration {
         self.connection.rtt()
     }
 
-    /// One more user.
-    pub(crate) fn hold(self: &Arc<Self>) -> Use {
+    /// Marks the link as in use until the returned guard is dropped.
+    pub(crate) fn hold(self: &Arc<Self>) -> LinkGuard {
         self.uses.fetch_add(1, Ordering::AcqRel);
-        Use(self.clone())
+        LinkGuard(self.clone())
     }
 
-    /// Waits until nobody uses it.
+    /// Waits until the link is no longer in use.
     pub(crate) async fn unused(&self) {
         loop {
-            let told = self.unused.notified();
-            tokio::pin!(told);
-            told.as_mut().enable();
+            let became_unused = self.unused.notified();
+            tokio::pin!(became_unused);
+            became_unused.as_mut().enable();
             if self.uses.load(Ordering::Acquire) == 0 {
                 return;
             }
-            told.await;
+            became_unused.await;
         }
     }
 
-    /// Closes it once nobody uses it, because another one is kept.
+    /// Closes a superseded link once it is no longer in use.
     pub(crate) async fn retire(self: Arc<Self>) {
         tokio::time::sleep(RETIRE_GRACE).await;
         self.unused().await;
@@ -144,17 +146,17 @@ impl Link {
     }
 }
 
-/// While it lives, the link is in use.
+/// A guard that marks a link as in use.
 #[derive(Debug)]
-pub(crate) struct Use(Arc<Link>);
+pub(crate) struct LinkGuard(Arc<Link>);
 
-impl Use {
+impl LinkGuard {
     pub(crate) fn peer(&self) -> &NodeId {
         &self.0.peer
     }
 }
 
-impl Drop for Use {
+impl Drop for LinkGuard {
     fn drop(&mut self) {
         if self.0.uses.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.0.unused.notify_waiters();

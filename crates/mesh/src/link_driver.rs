@@ -1,5 +1,5 @@
-//! Serves one link until it is lost: takes its streams, datagrams and notices, and checks whether
-//! the peer is heard.
+//! Serves one link until it is lost: receives its streams, datagrams and notices, and monitors its
+//! health.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,40 +16,43 @@ use crate::handshake;
 use crate::link::Link;
 use crate::streams;
 
-/// How often it is checked whether the peer was heard.
+/// Interval between checks for packets from the peer.
 const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// The peer is told our links after this many checks, and at the next check after one has changed.
+/// Number of health checks between link reports to the peer. A report is also sent at the first
+/// check after a link changes.
 const CHECKS_PER_REPORT: u32 = 5;
-/// A check this late says that this node was suspended, not that the peer is silent.
+/// A gap between checks longer than this means that this node was suspended, not that the peer was
+/// silent.
 const SUSPENDED_MIN: Duration = Duration::from_millis(600);
-/// A report that the peer does not take within this is left out.
+/// A report that cannot be written within this time is skipped.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// How long a peer has been silent.
+/// Measures how long a peer has been silent.
 struct SilenceClock {
     datagrams: u64,
-    heard: Instant,
+    received: Instant,
     checked: Instant,
 }
 
 impl SilenceClock {
-    /// How long the peer has been silent while this node was awake.
+    /// Returns how long the peer has been silent, excluding time in which this node was suspended.
     fn silence(&mut self, datagrams: u64, now: Instant) -> Duration {
         let since = now - self.checked;
         if datagrams != self.datagrams {
-            (self.datagrams, self.heard) = (datagrams, now);
+            (self.datagrams, self.received) = (datagrams, now);
         } else if since > SUSPENDED_MIN {
-            self.heard = (self.heard + since).min(now);
+            self.received = (self.received + since).min(now);
         }
         self.checked = now;
-        now - self.heard
+        now - self.received
     }
 }
 
-/// Returns when the link is lost.
+/// Serves the link until it is lost.
 pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Channel) {
     let (mut sender, mut receiver) = control.split();
-    let mut silence = SilenceClock { datagrams: 0, heard: Instant::now(), checked: Instant::now() };
+    let mut silence =
+        SilenceClock { datagrams: 0, received: Instant::now(), checked: Instant::now() };
     let mut changes = ctx.peers.changes();
     let mut world = ctx.world.subscribe();
     let mut ticks = tokio::time::interval(HEALTH_CHECK_INTERVAL);
@@ -69,8 +72,8 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
                 let Ok(datagram) = datagram else { break };
                 ctx.gossip.datagram(&link.peer, datagram);
             }
-            heard = notice(&ctx, &link, &mut receiver) => {
-                if !heard {
+            received = notice(&ctx, &link, &mut receiver) => {
+                if !received {
                     connection.close(codes::PROTOCOL, b"control stream ended");
                     break;
                 }
@@ -105,7 +108,7 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
     }
 }
 
-/// One notice; false when there will be no more.
+/// Receives and handles one notice. Returns `false` if the control stream has ended or failed.
 async fn notice(ctx: &NodeContext, link: &Link, receiver: &mut Receiver) -> bool {
     let Ok(Some(frame)) = receiver.recv_up_to(HEADER_BYTES_MAX).await else { return false };
     match Notice::from_bytes(&frame) {
@@ -116,11 +119,11 @@ async fn notice(ctx: &NodeContext, link: &Link, receiver: &mut Receiver) -> bool
             link.set_world(world);
             if let Err(error) = fits {
                 tracing::warn!(node = %ctx.node, peer = %link.peer, %error, "link closed");
-                link.connection.close(codes::OTHER_WORLD, error.to_string().as_bytes());
+                link.connection.close(codes::WORLD_MISMATCH, error.to_string().as_bytes());
                 return false;
             }
         }
-        // Of a later version, or a hello repeated.
+        // Ignore notices from later protocol versions and repeated hellos.
         Ok(_) => {}
         Err(error) => {
             tracing::warn!(node = %ctx.node, peer = %link.peer, %error, "malformed notice");
@@ -131,9 +134,10 @@ async fn notice(ctx: &NodeContext, link: &Link, receiver: &mut Receiver) -> bool
 }
 
 fn check_health(ctx: &NodeContext, link: &Link, silence: Duration) {
-    // One check early: so the others' reports are there when a node finds its own link silent.
-    let is_heard = silence + HEALTH_CHECK_INTERVAL < ctx.timings.link_silent;
-    if link.set_heard_lately(is_heard) != is_heard {
+    // Expire one check early, so that the peers' reports have arrived by the time a node finds its
+    // own link silent.
+    let is_active = silence + HEALTH_CHECK_INTERVAL < ctx.timings.link_silent;
+    if link.set_recently_active(is_active) != is_active {
         ctx.peers.notify_change();
     }
     let healthy = silence < ctx.timings.link_silent;
@@ -143,7 +147,8 @@ fn check_health(ctx: &NodeContext, link: &Link, silence: Duration) {
     }
 }
 
-/// Tells the peer our time and our links; a peer that does not read its notices misses one.
+/// Sends our clock and our links to the peer. A peer that is not reading its control stream misses
+/// the report.
 async fn report(ctx: &NodeContext, link: &Link, sender: &mut Sender) {
     let notices = [Notice::Clock(clock::unix_ms()), Notice::Links(ctx.peers.report(&link.peer))];
     for notice in notices {
@@ -156,13 +161,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn silence_is_counted_only_while_this_node_is_awake() {
+    fn silence_is_not_counted_while_this_node_is_suspended() {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
-        let mut silence = SilenceClock { datagrams: 0, heard: start, checked: start };
+        let mut silence = SilenceClock { datagrams: 0, received: start, checked: start };
         assert_eq!(silence.silence(0, at(100)), Duration::from_millis(100));
         assert_eq!(silence.silence(0, at(200)), Duration::from_millis(200));
-        // It stood still for ten seconds.
+        // The node was suspended for ten seconds.
         assert_eq!(silence.silence(0, at(10_200)), Duration::from_millis(200));
         assert_eq!(silence.silence(0, at(10_300)), Duration::from_millis(300));
         assert_eq!(silence.silence(1, at(10_400)), Duration::ZERO);

@@ -1,10 +1,11 @@
-//! The transport of a channel that a node opens to itself: a bounded queue of bytes in memory for
-//! each direction. It ends, resets and stops as a stream of a link does.
+//! The in-memory transport for channels from a node to itself: one bounded byte queue per
+//! direction, with the same finish, reset and stop semantics as a QUIC stream.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use quinn::VarInt;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -12,19 +13,19 @@ use tokio_util::sync::CancellationToken;
 use crate::codes;
 use crate::transport::STREAM_WINDOW_BYTES;
 
-/// Bytes on the way in one direction, as on a link.
+/// Maximum number of bytes in flight per direction, the same as on a link.
 const WINDOW_BYTES: usize = STREAM_WINDOW_BYTES as usize;
-/// Chunks on the way in one direction: each costs memory beside its bytes.
+/// Maximum number of chunks in flight per direction, since each chunk has its own memory overhead.
 const CHUNKS_MAX: usize = 4096;
 
-/// One direction; both ends of it share this.
+/// The state of one direction, shared by its two ends.
 struct Lane {
     state: Mutex<State>,
-    /// The reader has something to read, or the end.
+    /// Notified when data is available or the stream has ended.
     readable: Notify,
-    /// The writer has room, or nobody reads.
+    /// Notified when there is room or the reader has stopped.
     writable: Notify,
-    /// Cancelled when the mesh stops: then the lane is broken as a lost link is.
+    /// Cancelled when the mesh stops, which breaks the lane like a lost link.
     stop: CancellationToken,
 }
 
@@ -32,9 +33,9 @@ struct Lane {
 struct State {
     chunks: VecDeque<Bytes>,
     bytes: usize,
-    /// Set by the writer, once.
+    /// Set once by the writer.
     end: Option<End>,
-    /// Set by a reader that reads no more.
+    /// Set when the reader stops reading.
     stopped: Option<VarInt>,
 }
 
@@ -46,17 +47,18 @@ enum End {
 
 impl Lane {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
-/// The writing end of one direction. Dropping it ends the direction after what was written.
+/// The writing end of one direction. Dropping it finishes the stream after the data already
+/// written.
 pub(crate) struct WriteEnd(Arc<Lane>);
 
-/// The reading end of one direction. Dropping it tells the writer that nobody reads.
+/// The reading end of one direction. Dropping it makes further writes fail.
 pub(crate) struct ReadEnd(Arc<Lane>);
 
-/// One direction within a node, until `stop` is cancelled.
+/// Creates one direction of a loopback channel, which works until `stop` is cancelled.
 pub(crate) fn lane(stop: CancellationToken) -> (WriteEnd, ReadEnd) {
     let lane = Arc::new(Lane {
         state: Mutex::default(),
@@ -68,8 +70,9 @@ pub(crate) fn lane(stop: CancellationToken) -> (WriteEnd, ReadEnd) {
 }
 
 impl WriteEnd {
-    /// Moves as much as there is room for, at least one byte, and cuts it off from the chunks.
-    /// Returns how many chunks and bytes were taken. Cancel safe: waits only before it takes.
+    /// Writes as much as fits, but at least one byte, and advances `chunks` accordingly. Returns
+    /// the number of whole chunks and bytes written. Cancel safe: it only waits before writing
+    /// anything.
     pub(crate) async fn write(&self, chunks: &mut [Bytes]) -> Result<(usize, usize), String> {
         loop {
             if let Some(taken) = self.try_write(chunks)? {
@@ -85,7 +88,7 @@ impl WriteEnd {
     fn try_write(&self, chunks: &mut [Bytes]) -> Result<Option<(usize, usize)>, String> {
         let mut state = self.0.state();
         if let Some(code) = state.stopped {
-            return Err(format!("the peer reads no more: {}", codes::name(code)));
+            return Err(format!("the peer stopped reading: {}", codes::name(code)));
         }
         if self.0.stop.is_cancelled() {
             return Err("the mesh has stopped".to_owned());
@@ -114,13 +117,13 @@ impl WriteEnd {
         Ok(Some((whole, bytes)))
     }
 
-    /// The reader reads what was written, then the end.
+    /// Finishes the stream. The reader still receives all data written so far.
     pub(crate) fn finish(&self) {
         self.0.state().end.get_or_insert(End::Finished);
         self.0.readable.notify_one();
     }
 
-    /// The reader reads an error; what is on the way is lost.
+    /// Resets the stream. Buffered data is lost, and the reader receives an error.
     pub(crate) fn reset(&self, code: VarInt) {
         let mut state = self.0.state();
         if state.end.is_none() {
@@ -138,7 +141,8 @@ impl Drop for WriteEnd {
 }
 
 impl ReadEnd {
-    /// All that is on the way, or `None` at the end. Cancel safe.
+    /// Waits for data and returns all buffered chunks, or `None` at the end of the stream. Cancel
+    /// safe.
     pub(crate) async fn read(&self) -> Result<Option<VecDeque<Bytes>>, String> {
         loop {
             {
@@ -167,7 +171,7 @@ impl ReadEnd {
         }
     }
 
-    /// The writer is told the reason; what is on the way is lost.
+    /// Stops reading. Buffered data is lost, and the writer receives `code` as an error.
     pub(crate) fn stop(&self, code: VarInt) {
         let mut state = self.0.state();
         state.stopped.get_or_insert(code);

@@ -1,38 +1,39 @@
-//! Which nodes are alive, as this node sees it.
+//! This node's view of the live nodes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use wire::NodeId;
 
-/// The nodes that live, this one included. For its own region a node believes the region's gossip,
-/// for the others that among all. Only a suspicion: who owns what is decided elsewhere.
+/// The live nodes, including this one. The region's gossip pool decides for nodes in the same
+/// region, and the mesh-wide pool for all others. This view is only a hint; ownership is decided
+/// elsewhere.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
-    /// By name.
+    /// The live nodes, by id.
     pub nodes: BTreeMap<NodeId, NodeState>,
 }
 
-/// What is known of a living node.
+/// The gossiped state of a live node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeState {
-    /// It goes away soon: give it nothing new.
+    /// Whether the node is about to leave and should get no new work.
     pub draining: bool,
-    /// Where its mesh listens.
+    /// The node's mesh address.
     pub addr: SocketAddr,
-    /// Numbers its starts: a larger one is a later start of the same node. All nodes see the same
-    /// number, once the gossip has passed it on.
+    /// Identifies one run of the node, and grows with each restart. All nodes see the same value
+    /// once gossip has converged.
     pub incarnation: u64,
 }
 
 impl Membership {
-    /// Does it live?
+    /// Returns whether `node` is alive.
     #[must_use]
     pub fn is_alive(&self, node: &NodeId) -> bool {
         self.nodes.contains_key(node)
     }
 
-    /// Does it live, and stay?
+    /// Returns whether `node` is alive and not draining.
     #[must_use]
     pub fn is_serving(&self, node: &NodeId) -> bool {
         self.nodes.get(node).is_some_and(|state| !state.draining)

@@ -1,9 +1,10 @@
-//! A node's place in the mesh: starting it, what its users may ask of it, and its end.
+//! The [`Mesh`] handle: startup, the public API and shutdown.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, RwLock};
 use quinn::{Endpoint, TokioRuntime};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -23,18 +24,18 @@ use crate::error::{OpenError, StartError};
 use crate::gossip::Gossip;
 use crate::gossip::handle::GossipHandle;
 use crate::membership::Membership;
-use crate::open::{self, Way};
+use crate::open::{self, Route};
 use crate::options::MeshOptions;
+use crate::peer_feedback::PeerFeedback;
 use crate::peer_table::PeerTable;
 use crate::proof::IdentityError;
-use crate::rumours::Rumours;
 use crate::socket::{self, Mute};
 use crate::tls::Tls;
 use crate::wall_clock::WallClock;
 use crate::{accept, clock_watch, codes, dial, review, transport};
 
-/// A handle to this node's mesh; cheap to clone. When the last one is dropped, everything stops
-/// silently, as in a crash; [`Mesh::shutdown`] tells the peers.
+/// A handle to this node's mesh. Cheap to clone. Dropping the last handle stops everything
+/// silently, as in a crash. Use [`Mesh::shutdown`] to notify the peers.
 #[derive(Clone)]
 pub struct Mesh {
     handle: Arc<Handle>,
@@ -53,22 +54,24 @@ struct Handle {
 pub struct LinkStatus {
     /// The node at the other end.
     pub peer: NodeId,
-    /// A direct connection is up and something was heard on it lately.
+    /// Whether a direct connection is open and has received a packet recently.
     pub up: bool,
-    /// Its measured round trip.
+    /// The direct link's measured round-trip time.
     pub rtt: Option<Duration>,
-    /// Its features, as it told them when the link was made; none: there is no link.
+    /// The features that the peer announced when the link was established, or `None` if there is no
+    /// link.
     pub features: Option<Features>,
-    /// Through whom a channel opened now would go first; none: directly, or not at all.
+    /// The relay that a new channel would try first. `None` if it would use the direct link or
+    /// there is no route.
     pub relayed_via: Option<NodeId>,
 }
 
 impl Mesh {
-    /// Binds, joins, and serves until the last handle is dropped or [`Mesh::shutdown`] is called.
-    /// Call it inside the tokio runtime that shall drive it.
+    /// Binds the socket, joins the mesh, and runs until the last handle is dropped or
+    /// [`Mesh::shutdown`] is called. Must be called within the tokio runtime that will drive it.
     ///
     /// # Errors
-    /// As [`StartError`] says; nothing runs then.
+    /// See [`StartError`]. Nothing is left running after an error.
     pub fn start(options: MeshOptions) -> Result<Self, StartError> {
         let MeshOptions {
             node,
@@ -117,7 +120,7 @@ impl Mesh {
             admission: RwLock::new(Arc::new(admission)),
             world: watch::Sender::new(world),
             wall_clock: WallClock::new(),
-            rumours: Rumours::default(),
+            peer_feedback: PeerFeedback::default(),
             refusals: Mutex::default(),
             tls: RwLock::new(Arc::new(tls)),
             endpoint,
@@ -150,39 +153,41 @@ impl Mesh {
         &self.handle.ctx
     }
 
-    /// This node.
+    /// Returns this node's id.
     #[must_use]
     pub fn node(&self) -> &NodeId {
         &self.ctx().node
     }
 
-    /// Where others dial it.
+    /// Returns the address advertised to peers.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.ctx().addr
     }
 
-    /// One more node to join through, for ever; a new address of a known one replaces the old.
+    /// Adds a seed peer that is dialed indefinitely. For a known peer, replaces its configured
+    /// address.
     pub fn add_peer(&self, node: &NodeId, addr: SocketAddr) {
         dial::add_static(self.ctx(), node, addr);
     }
 
-    /// A new channel to `peer`: over the direct link when it is healthy and not much slower,
-    /// otherwise through a third region. Takes no round trip when the link is up. Gives up after 8
-    /// s. Cancel safe: the stream is given up. A channel to this node itself stays in its memory
-    /// and arrives at its own [`Mesh::accept`].
+    /// Opens a channel to `peer`. Uses the direct link if it is healthy and not much slower than a
+    /// relay, and otherwise relays through a third region. Opening on an established direct link
+    /// takes no round trip. Times out after 8 s. Cancel safe: cancelling abandons the stream. A
+    /// channel to this node itself stays in memory and is returned by its own [`Mesh::accept`].
     ///
-    /// That a channel is open does not say that anybody accepts it: a peer that does not, resets it
-    /// as busy.
+    /// Success does not mean that the peer has accepted the channel. If the peer's accept queue is
+    /// full, it resets the channel as busy.
     ///
     /// # Errors
-    /// As [`OpenError`] says.
+    /// See [`OpenError`].
     pub async fn open(&self, peer: &NodeId, purpose: Purpose) -> Result<Channel, OpenError> {
         open::open(self.ctx(), peer, &purpose).await
     }
 
-    /// The next channel that a peer has opened: who (proven), what for, and itself. `None` when the
-    /// mesh has stopped. Cancel safe. 256 wait; one more is reset as busy.
+    /// Waits for the next incoming channel and returns it with the authenticated peer and its
+    /// purpose. Returns `None` once the mesh has stopped. Cancel safe. Up to 256 channels are
+    /// queued, and further ones are reset as busy.
     pub async fn accept(&self) -> Option<(NodeId, Purpose, Channel)> {
         let mut arrivals = self.handle.arrivals.lock().await;
         tokio::select! {
@@ -191,21 +196,23 @@ impl Mesh {
         }
     }
 
-    /// As [`Mesh::accept`], for channels of [`Purpose::Report`], which arrive only here.
+    /// Like [`Mesh::accept`], for channels with [`Purpose::Report`], which only this method
+    /// returns.
     pub async fn accept_report(&self) -> Option<Channel> {
         let mut arrivals = self.handle.report_arrivals.lock().await;
         let (_, _, channel) = self.ctx().stop.run_until_cancelled(arrivals.recv()).await??;
         Some(channel)
     }
 
-    /// As [`Mesh::accept`], for channels of [`Purpose::Service`], which arrive only here.
+    /// Like [`Mesh::accept`], for channels with [`Purpose::Service`], which only this method
+    /// returns.
     pub async fn accept_call(&self) -> Option<Channel> {
         let mut arrivals = self.handle.call_arrivals.lock().await;
         let (_, _, channel) = self.ctx().stop.run_until_cancelled(arrivals.recv()).await??;
         Some(channel)
     }
 
-    /// Whether a node answers calls to this service; none without a link to it.
+    /// Returns whether `node` handles calls to `service`, or `None` if there is no link to it.
     #[must_use]
     pub fn offers(&self, node: &NodeId, service: &str) -> Option<bool> {
         if node == self.node() {
@@ -214,49 +221,49 @@ impl Mesh {
         self.ctx().peers.link(node).map(|link| link.features.offers(service))
     }
 
-    /// The nodes that are alive, this one included; updated at every change.
+    /// Returns a watch on the live nodes, including this one.
     #[must_use]
     pub fn membership(&self) -> watch::Receiver<Arc<Membership>> {
         self.ctx().membership.clone()
     }
 
-    /// Shows another certificate, and trusts other authorities, from the next handshake on. Links
-    /// stay up whose peers have shown certificates that these authorities prove; the others are
-    /// closed.
+    /// Replaces the certificate and trusted authorities for all future handshakes. Existing links
+    /// stay up if the new authorities verify the peer's certificate, and are closed otherwise.
     ///
     /// # Errors
-    /// When it is not this node's, or cannot be used for TLS. Nothing has changed then.
+    /// Fails without changing anything if the identity is not this node's or cannot be used for
+    /// TLS.
     pub fn renew(&self, identity: Identity) -> Result<(), IdentityError> {
         let ctx = self.ctx();
         let tls = Tls::new(&ctx.node, identity)?;
         let server = transport::server(&tls, &ctx.timings)?;
-        *ctx.tls.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(tls);
+        *ctx.tls.write() = Arc::new(tls);
         ctx.endpoint.set_server_config(Some(server));
         tracing::info!(node = %ctx.node, "certificate renewed");
         review::review(ctx);
         Ok(())
     }
 
-    /// Takes these nodes and no others from now on. Links to others are closed, and they are dialled
-    /// no more; so are links that were proven by a revoked certificate.
+    /// Replaces the allowlist and revocation list. Closes the links to unlisted nodes and stops
+    /// dialing them. Also closes links that were authenticated with a revoked certificate.
     pub fn admit(&self, admission: Admission) {
         let ctx = self.ctx();
-        *ctx.admission.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(admission);
+        *ctx.admission.write() = Arc::new(admission);
         review::review(ctx);
     }
 
-    /// Tells the peers that this node has another world now.
+    /// Updates this node's world and notifies the peers.
     pub fn set_world(&self, world: WorldDigests) {
         self.ctx().world.send_if_modified(|now| std::mem::replace(now, world.clone()) != world);
     }
 
-    /// What this node says of its world.
+    /// Returns the world that this node announces to peers.
     #[must_use]
     pub fn world(&self) -> WorldDigests {
         self.ctx().world.borrow().clone()
     }
 
-    /// The linked nodes that say another digest of their world than this one.
+    /// Returns the connected peers whose world digest differs from this node's.
     #[must_use]
     pub fn other_worlds(&self) -> Vec<NodeId> {
         let ours = self.ctx().world.borrow().digest;
@@ -265,68 +272,70 @@ impl Mesh {
         others.map(|link| link.peer.clone()).collect()
     }
 
-    /// What time it is, as far as the nodes agree.
+    /// Returns the wall clock, corrected against the peers' clocks.
     #[must_use]
     pub fn wall_clock(&self) -> WallClock {
         self.ctx().wall_clock.clone()
     }
 
-    /// The nodes that are heard now, each over a link of its own. A node that is shut out hears nobody
-    /// before it believes the first of the others dead.
+    /// Returns the peers whose direct link has received a packet recently. On an isolated node,
+    /// this list becomes empty before the first peer is declared dead.
     #[must_use]
-    pub fn heard(&self) -> Vec<NodeId> {
+    pub fn active_peers(&self) -> Vec<NodeId> {
         let links = self.ctx().peers.links();
-        let heard = links.iter().filter(|link| link.is_heard_lately());
-        heard.map(|link| link.peer.clone()).collect()
+        let active_peers = links.iter().filter(|link| link.is_recently_active());
+        active_peers.map(|link| link.peer.clone()).collect()
     }
 
-    /// Tells every peer that all other nodes are dead, or go, or have been started anew: what a
-    /// stolen certificate could say. For failure rehearsals.
+    /// Sends every peer false gossip that all other nodes are dead, draining or restarted, as an
+    /// attacker with a stolen certificate could. For failure rehearsals.
     pub fn lie(&self) {
         self.ctx().gossip.lie();
     }
 
-    /// The nodes that lately held this one for dead. None: nobody, or they have heard better.
+    /// Returns the peers that have recently declared this node dead. Empty if none has, or if they
+    /// have since accepted its refutation.
     #[must_use]
     pub fn held_dead_by(&self) -> Vec<NodeId> {
-        self.ctx().rumours.held_dead_by()
+        self.ctx().peer_feedback.held_dead_by()
     }
 
-    /// When others refuse this process because a later start of the same node runs: their words.
-    /// None as soon as any of them takes it.
+    /// Returns the peer's rejection message if this process is being rejected because a newer
+    /// incarnation of the same node is running. Returns `None` as soon as any peer accepts it.
     #[must_use]
     pub fn outlived(&self) -> Option<String> {
         let ctx = self.ctx();
         let is_linked = ctx.peers.links().iter().any(|link| link.is_healthy());
-        ctx.rumours.is_outlived().filter(|_| !is_linked)
+        ctx.peer_feedback.is_outlived().filter(|_| !is_linked)
     }
 
-    /// When this node's certificate ends, in seconds since 1970.
+    /// Returns when this node's certificate expires, in seconds since the Unix epoch.
     #[must_use]
     pub fn certificate_ends_at(&self) -> u64 {
         self.ctx().tls().ends_at()
     }
 
-    /// Tells everyone that this node goes away soon, or does not after all.
+    /// Announces to all nodes that this node has started or stopped draining.
     pub fn set_draining(&self, draining: bool) {
         self.ctx().draining.send_if_modified(|now| std::mem::replace(now, draining) != draining);
     }
 
-    /// Tasks of this mesh that have panicked, oldest first. With one, the node should get no work.
+    /// Returns the names of the mesh tasks that have panicked, oldest first. If there are any, the
+    /// node should get no work.
     #[must_use]
     pub fn panicked(&self) -> Vec<&'static str> {
         self.ctx().tasks.panicked()
     }
 
-    /// What this node can do, and tells its peers that it can.
+    /// Returns the features that this node supports and announces to peers.
     #[must_use]
     pub fn features(&self) -> &Features {
         &self.ctx().features
     }
 
-    /// A node that lacks this feature, of this one and those that it is linked with.
+    /// Returns a node that does not support `feature`, checking this node and all connected peers.
     #[must_use]
-    pub fn lacking(&self, feature: Feature) -> Option<NodeId> {
+    pub fn node_without(&self, feature: Feature) -> Option<NodeId> {
         if !self.features().has(feature) {
             return Some(self.node().clone());
         }
@@ -335,7 +344,8 @@ impl Mesh {
         lacks.map(|link| link.peer.clone())
     }
 
-    /// Whether a node is known to lack this feature: this one, or one that it is linked with.
+    /// Returns whether `node` is known not to support `feature`. This is only known for this node
+    /// and connected peers.
     #[must_use]
     pub fn lacks(&self, node: &NodeId, feature: Feature) -> bool {
         if node == self.node() {
@@ -344,26 +354,26 @@ impl Mesh {
         self.ctx().peers.link(node).is_some_and(|link| !link.features.has(feature))
     }
 
-    /// How it stands with every known peer, by name.
+    /// Returns the link status of every known peer, sorted by id.
     #[must_use]
     pub fn links(&self) -> Vec<LinkStatus> {
         let status = |peer: NodeId| {
-            let ways = open::ways(self.ctx(), &peer)?;
-            let relayed_via = match open::plan(&ways, true).into_iter().next() {
-                Some(Way::Through(via)) => Some(via),
+            let routes = open::routes(self.ctx(), &peer)?;
+            let relayed_via = match open::plan(&routes, true).into_iter().next() {
+                Some(Route::Through(via)) => Some(via),
                 _ => None,
             };
-            let up = ways.direct.as_ref().is_some_and(|link| link.is_healthy());
+            let up = routes.direct.as_ref().is_some_and(|link| link.is_healthy());
             let (rtt, features) =
-                ways.direct.map(|link| (link.rtt(), link.features.clone())).unzip();
+                routes.direct.map(|link| (link.rtt(), link.features.clone())).unzip();
             Some(LinkStatus { peer, up, rtt, features, relayed_via })
         };
         self.ctx().peers.nodes().into_iter().filter_map(status).collect()
     }
 
-    /// Leaves the mesh: the peers see this node go at once instead of suspecting it. Waits until
-    /// all channels are dropped and what they sent is acknowledged, but not longer than `deadline`;
-    /// then closes every link. Opens and accepts fail from then on.
+    /// Leaves the mesh gracefully, so that peers remove this node immediately instead of suspecting
+    /// it. Waits up to `deadline` for all channels to be dropped and their data to be acknowledged,
+    /// then closes every link. Opening and accepting channels fails afterwards.
     pub async fn shutdown(&self, deadline: Duration) {
         let ctx = self.ctx();
         let end = Instant::now() + deadline;
@@ -384,8 +394,8 @@ impl Mesh {
         tracing::info!(node = %ctx.node, in_use, "mesh stopped");
     }
 
-    /// Falls silent at once, in both directions, as when the power fails: the peers see timeouts.
-    /// For failure rehearsals.
+    /// Immediately stops sending and receiving, as in a power failure, so that peers only see
+    /// timeouts. For failure rehearsals.
     pub fn crash(&self) {
         self.handle.mute.set();
         self.ctx().tasks.kill();

@@ -1,4 +1,4 @@
-//! Opening a channel: which way, and what when that way fails.
+//! Opens channels: route selection and fallback.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,21 +11,22 @@ use crate::channel::Channel;
 use crate::context::NodeContext;
 use crate::error::OpenError;
 use crate::link::Link;
-use crate::peer_table::Ways;
+use crate::peer_table::Routes;
 use crate::relay;
 use crate::routes::{Detour, is_worth_it};
 
-/// All of it.
+/// Total timeout for opening a channel.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(8);
-/// A stream on a healthy link: waits only when the peer has too many open already.
+/// Timeout for opening a stream on a healthy link, which only blocks if the peer's stream limit is
+/// reached.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(2);
-/// A channel through one relay.
+/// Timeout for opening a channel through one relay.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the first dial of a node may take before a detour is tried.
+/// Time to wait for the first dial to a node before trying a relay.
 const FIRST_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// After a failure, unless a link changes before.
+/// Delay before retrying after a failure, unless a link changes first.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Relays tried in one go.
+/// Maximum number of relays tried per round.
 const RELAYS_TRIED: usize = 3;
 
 /// Opens a channel within [`OPEN_TIMEOUT`].
@@ -42,11 +43,11 @@ pub(crate) async fn open(
     let trying = async {
         loop {
             let mut changes = ctx.peers.changes();
-            let ways = ways(ctx, peer).ok_or_else(|| OpenError::Unknown(peer.clone()))?;
-            if !ways.why.is_empty() {
-                why.clone_from(&ways.why);
+            let routes = routes(ctx, peer).ok_or_else(|| OpenError::Unknown(peer.clone()))?;
+            if !routes.why.is_empty() {
+                why.clone_from(&routes.why);
             }
-            for way in plan(&ways, began.elapsed() > FIRST_DIAL_TIMEOUT) {
+            for way in plan(&routes, began.elapsed() > FIRST_DIAL_TIMEOUT) {
                 match take(ctx, way, peer, purpose).await {
                     Ok(channel) => return Ok(channel),
                     Err(error) => why = error,
@@ -64,7 +65,8 @@ pub(crate) async fn open(
     }
 }
 
-/// To this node itself: no socket, no TLS. A full accept queue resets it as busy, as a peer does.
+/// Opens an in-memory channel to this node, without a socket or TLS. As with a peer, a full accept
+/// queue resets the channel as busy.
 fn loopback(ctx: &NodeContext, purpose: &Purpose) -> Result<Channel, OpenError> {
     if ctx.stop.is_cancelled() {
         return Err(OpenError::Stopped);
@@ -76,59 +78,61 @@ fn loopback(ctx: &NodeContext, purpose: &Purpose) -> Result<Channel, OpenError> 
     Ok(here.with_features(features))
 }
 
-/// The ways to a peer as they are now.
-pub(crate) fn ways(ctx: &NodeContext, peer: &NodeId) -> Option<Ways> {
-    ctx.peers.ways(peer, |node| ctx.drains(node))
+/// Returns the current routes to `peer`.
+pub(crate) fn routes(ctx: &NodeContext, peer: &NodeId) -> Option<Routes> {
+    ctx.peers.routes(peer, |node| ctx.drains(node))
 }
 
-/// A way to try.
-pub(crate) enum Way {
+/// A route to try.
+pub(crate) enum Route {
     Direct(Arc<Link>),
     Through(NodeId),
 }
 
-/// What to try, in order; nothing: wait for the first dial. `impatient`: that one has had its time.
-pub(crate) fn plan(ways: &Ways, impatient: bool) -> Vec<Way> {
-    let through = |detour: &Detour| Way::Through(detour.via.clone());
-    let detours = || ways.detours.iter().take(RELAYS_TRIED).map(through);
-    match &ways.direct {
+/// Returns the routes to try, in order. An empty list means that the caller should wait for the
+/// first dial. `impatient` is set once that dial has taken too long.
+pub(crate) fn plan(routes: &Routes, impatient: bool) -> Vec<Route> {
+    let through = |detour: &Detour| Route::Through(detour.via.clone());
+    let detours = || routes.detours.iter().take(RELAYS_TRIED).map(through);
+    match &routes.direct {
         Some(link) if link.is_healthy() => {
-            let shorter = ways
+            let shorter = routes
                 .detours
                 .first()
                 .filter(|detour| is_worth_it(link.rtt(), detour.rtt))
                 .map(through);
-            shorter.into_iter().chain([Way::Direct(link.clone())]).collect()
+            shorter.into_iter().chain([Route::Direct(link.clone())]).collect()
         }
-        // Silent, but not yet lost: last of all.
-        Some(link) => detours().chain([Way::Direct(link.clone())]).collect(),
-        None if ways.broken || impatient => detours().collect(),
+        // The link is silent but not yet lost, so try it last.
+        Some(link) => detours().chain([Route::Direct(link.clone())]).collect(),
+        None if routes.broken || impatient => detours().collect(),
         None => Vec::new(),
     }
 }
 
 async fn take(
     ctx: &NodeContext,
-    way: Way,
+    way: Route,
     peer: &NodeId,
     purpose: &Purpose,
 ) -> Result<Channel, String> {
     match way {
-        Way::Direct(link) => match timeout(STREAM_TIMEOUT, direct(ctx, &link, purpose)).await {
+        Route::Direct(link) => match timeout(STREAM_TIMEOUT, direct(ctx, &link, purpose)).await {
             Ok(opened) => opened,
-            Err(_) => Err("the peer allows no more channels now".to_owned()),
+            Err(_) => Err("the peer's channel limit is reached".to_owned()),
         },
-        Way::Through(via) => {
-            let link = ctx.peers.link(&via).ok_or_else(|| format!("{via}: the relay is gone"))?;
+        Route::Through(via) => {
+            let link =
+                ctx.peers.link(&via).ok_or_else(|| format!("{via}: lost the link to the relay"))?;
             match timeout(RELAY_TIMEOUT, relay::open(ctx, &link, peer, purpose)).await {
                 Ok(opened) => opened.map_err(|error| format!("through {via}: {error}")),
-                Err(_) => Err(format!("through {via}: no answer")),
+                Err(_) => Err(format!("through {via}: timed out")),
             }
         }
     }
 }
 
-/// Tells the peer what the channel is for and what this node can do.
+/// Encodes the stream header, with the channel's purpose and this node's features.
 pub(crate) fn open_header(ctx: &NodeContext, purpose: &Purpose) -> bytes::Bytes {
     let (purpose, features) = (purpose.clone(), ctx.features.clone());
     StreamHeader::Open { purpose, features }.to_bytes()

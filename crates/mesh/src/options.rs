@@ -1,4 +1,4 @@
-//! Options of a node's mesh.
+//! Mesh configuration.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,43 +13,46 @@ use wire::version::Features;
 use crate::admission::Admission;
 use crate::ca::Identity;
 
-/// Options of [`crate::Mesh::start`].
+/// Options for [`crate::Mesh::start`].
 #[derive(Clone)]
 pub struct MeshOptions {
-    /// This node. Its certificate must name it.
+    /// This node's id, which must match its certificate.
     pub node: NodeId,
-    /// Its certificate, its key, and the authorities that it trusts.
+    /// The node's certificate, private key and trusted authorities.
     pub identity: Identity,
-    /// Where to listen (UDP). Port 0 takes a free one.
+    /// The UDP address to listen on. Port 0 selects a free port.
     pub bind: SocketAddr,
-    /// What to tell the others to dial; the bound address when none.
+    /// The address that peers should dial. Defaults to the bound address.
     pub advertise: Option<SocketAddr>,
-    /// Where sockets come from.
+    /// The network used to open sockets.
     pub net: Arc<dyn Net>,
-    /// Nodes to join through, tried for ever. More are learnt by gossip and by
+    /// Seed peers, which are dialed indefinitely. Further peers come from gossip and
     /// [`crate::Mesh::add_peer`].
     pub peers: Vec<(NodeId, SocketAddr)>,
-    /// Numbers the starts of this node: larger at every one. [`MeshOptions::new`] takes the wall
-    /// clock in milliseconds.
+    /// Identifies this run of the node, and must grow with every restart. [`MeshOptions::new`] uses
+    /// the wall clock in milliseconds.
     pub incarnation: u64,
-    /// Makes stateless resets, so that peers notice a restart on the same port at once. The same at
-    /// every start of a node, and secret; derived from its private key when none.
+    /// Secret for QUIC stateless resets, which let peers detect a restart on the same port
+    /// immediately. It must stay the same across restarts. If `None`, it is derived from the
+    /// private key.
     pub secret: Option<[u8; 32]>,
-    /// Seed of the jitter, of connection ids and of the gossip's choices.
+    /// Seed for jitter, connection ids and the gossip protocol's random choices.
     pub seed: u64,
-    /// How fast failures are detected.
+    /// Failure detection timings.
     pub timings: Timings,
-    /// Whom it takes. Whoever has a certificate unless the operator names the nodes.
+    /// The allowlist and revocation list. By default, any node with a valid certificate is
+    /// admitted.
     pub admission: Admission,
-    /// What it says of its world; nodes with other founding values get no link.
+    /// The world that this node announces. Nodes with different founding values are rejected.
     pub world: WorldDigests,
-    /// What it can do: all that its program knows, or less while there are nodes of an older one.
+    /// The features to announce: all that this build supports, or fewer while older nodes are still
+    /// running.
     pub features: Features,
 }
 
 impl MeshOptions {
-    /// With the defaults that the fields tell, no peers, and the wall clock as incarnation and
-    /// seed.
+    /// Creates options with the documented defaults, no peers, and the wall clock as both
+    /// incarnation and seed.
     #[must_use]
     pub fn new(node: NodeId, identity: Identity, bind: SocketAddr, net: Arc<dyn Net>) -> Self {
         let now = clock::unix_time();
@@ -71,46 +74,46 @@ impl MeshOptions {
     }
 }
 
-/// How fast failures are detected. The same on all nodes of a mesh.
+/// Failure detection timings. All nodes of a mesh must use the same values.
 #[derive(Clone, Debug)]
 pub struct Timings {
-    /// Gossip among the nodes of one region. With the default a dead node is down after about 2 s:
-    /// at most two periods until somebody probes it, one until the probe has failed, then the
-    /// suspicion.
+    /// Timings of the per-region gossip pool. By default a dead node is declared down after about 2
+    /// s: up to two probe periods until it is probed, one until the probe fails, and then the
+    /// suspicion timeout.
     pub region: PoolTimings,
-    /// Gossip among all nodes, between regions up to 350 ms apart. With the default a probe finds
-    /// a dead node after about 4 s; mostly its silent links tell earlier.
+    /// Timings of the mesh-wide gossip pool, for regions up to 350 ms apart. By default probing
+    /// detects a dead node after about 4 s, but its silent links usually reveal it sooner.
     pub wide: PoolTimings,
-    /// A silent link sends this often, so that both ends hear something.
+    /// Interval between keep-alive packets on an idle link.
     pub keep_alive: Duration,
-    /// A link that was silent for so long is not healthy: new channels go another way if there is
-    /// one. More than twice `keep_alive`.
+    /// Silence after which a link is unhealthy, so that new channels prefer another route. Must be
+    /// more than twice `keep_alive`.
     pub link_silent: Duration,
-    /// A node whose links are all silent has this long to be heard again. More than the longest
-    /// round trip.
+    /// Grace period before a node whose links are all silent is declared down. Must exceed the
+    /// longest round trip.
     pub unheard: Duration,
-    /// A link that was silent for so long is lost, and the channels on it are broken.
+    /// Silence after which a link is lost and its channels break.
     pub link_idle: Duration,
-    /// A dial that took so long has failed.
+    /// Timeout of one dial.
     pub dial: Duration,
-    /// First pause before a node is dialled again; it doubles, with jitter.
+    /// Initial delay before redialing a node. Doubles with each failure, with jitter.
     pub redial_min: Duration,
-    /// Longest such pause.
+    /// Maximum delay before redialing a node.
     pub redial_max: Duration,
 }
 
-/// One gossip pool's. A dead node of a pool of a few dozen is down after at most about
-/// 2 x `probe_period` + `probe_period` + `suspicion`.
+/// Timings of one gossip pool. In a pool of a few dozen nodes, a dead node is declared down after
+/// at most about 2 x `probe_period` + `probe_period` + `suspicion`.
 #[derive(Clone, Debug)]
 pub struct PoolTimings {
-    /// Every node probes one other this often.
+    /// Interval at which each node probes one other node.
     pub probe_period: Duration,
-    /// After so long without an answer three others are asked to probe it. More than the longest
-    /// round trip.
+    /// Timeout of a direct probe, after which three other members probe the node indirectly. Must
+    /// exceed the longest round trip.
     pub probe_rtt: Duration,
-    /// A suspect has this long to say that it is alive.
+    /// Time that a suspect has to refute the suspicion.
     pub suspicion: Duration,
-    /// News is passed on this often.
+    /// Interval between gossip rounds.
     pub gossip: Duration,
 }
 

@@ -1,73 +1,77 @@
-//! The peers of this node: where each can be dialled, which link to it is kept, and which links it
+//! The table of known peers, with each peer's addresses, its active link and the links that it
 //! reports.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use wire::NodeId;
 use wire::stream::REPORTED_LINKS_MAX;
 
 use crate::link::Link;
-use crate::routes::{Detour, Leg, detours};
+use crate::routes::{Detour, RelayCandidate, detours};
 
-/// A report older than this says nothing any more: its relay may have lost its links.
+/// Link reports older than this are ignored, because the reporting peer may have lost those links
+/// since.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(4);
-/// Most nodes known; more are not taken in. A mesh is hundreds, so this only stops a flood.
+/// Maximum number of known nodes. Further nodes are ignored. A mesh has hundreds of nodes, so this
+/// only guards against flooding.
 const NODES_MAX: usize = 4096;
 
 /// The peers of one node.
 pub(crate) struct PeerTable {
     me: NodeId,
     peers: Mutex<BTreeMap<NodeId, Peer>>,
-    /// Counts changes of links, for who waits for one.
+    /// A counter that is incremented on every link change, to wake waiting tasks.
     changes: watch::Sender<u64>,
 }
 
 #[derive(Default)]
 struct Peer {
-    /// As the operator named it.
+    /// The address configured by the operator.
     static_addr: Option<SocketAddr>,
-    /// As its latest incarnation said, through gossip or by itself.
+    /// The latest known incarnation and its address, learned through gossip or from the peer's
+    /// hello.
     learned: Option<(u64, SocketAddr)>,
     link: Option<Arc<Link>>,
     /// The last link that was lost.
     lost: Option<Lost>,
-    /// Dials failed since the last link.
+    /// Number of failed dials since the last link was established.
     failures: u32,
-    /// Why the last one failed.
+    /// The error from the last failed dial.
     why: String,
-    /// Somebody wants it now: no pause before the next dial.
+    /// Notified to skip the backoff when a link is needed immediately.
     wanted: Arc<Notify>,
     reported: BTreeMap<NodeId, Duration>,
     reported_at: Option<Instant>,
 }
 
-/// A link that is no more.
+/// Identifies a link that was lost.
 #[derive(Clone, Copy)]
 struct Lost {
     id: u64,
     incarnation: u64,
 }
 
-/// What became of a new link.
+/// The result of installing a new link.
 pub(crate) enum Installed {
-    /// It is kept, instead of that one if there was one.
+    /// The new link is active. Contains the link that it replaced, if any.
     Kept(Option<Arc<Link>>),
-    /// It is kept, instead of that one, which is known to be dead.
+    /// The new link is active and replaced the contained link, which is known to be dead.
     KeptForDead(Arc<Link>),
-    /// Another one is kept.
+    /// The existing link stays active.
     Superseded,
 }
 
-/// What is known of the ways to a peer.
-pub(crate) struct Ways {
+/// The known routes to a peer.
+pub(crate) struct Routes {
     pub(crate) direct: Option<Arc<Link>>,
     pub(crate) detours: Vec<Detour>,
-    /// The direct way was tried and failed, or was lost.
+    /// Whether a direct dial has failed or a direct link was lost.
     pub(crate) broken: bool,
     pub(crate) why: String,
 }
@@ -78,10 +82,10 @@ impl PeerTable {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Peer>> {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.peers.lock()
     }
 
-    /// Changes of any link from now on.
+    /// Returns a watch that fires on every future link change.
     pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         let mut changes = self.changes.subscribe();
         changes.mark_unchanged();
@@ -92,18 +96,19 @@ impl PeerTable {
         self.changes.send_modify(|n| *n += 1);
     }
 
-    /// The operator names an address. True when the peer is new.
+    /// Sets a peer's configured address. Returns `true` if the peer is new.
     pub(crate) fn add_static(&self, node: &NodeId, addr: SocketAddr) -> bool {
         self.change(node, |peer| {
             if peer.static_addr.replace(addr) != Some(addr) {
-                // Perhaps the news is that it moved: an older incarnation's address is no good.
+                // The peer may have moved, so dial again without waiting.
                 peer.failures = 0;
                 peer.wanted.notify_one();
             }
         })
     }
 
-    /// An incarnation of the node said where it is. True when the peer is new.
+    /// Records the address advertised by an incarnation of the peer. Returns `true` if the peer is
+    /// new.
     pub(crate) fn add_learned(&self, node: &NodeId, incarnation: u64, addr: SocketAddr) -> bool {
         self.change(node, |peer| {
             if peer.learned.is_none_or(|(known, _)| known < incarnation) {
@@ -120,14 +125,14 @@ impl PeerTable {
         let mut peers = self.lock();
         let new = !peers.contains_key(node);
         if new && peers.len() >= NODES_MAX {
-            tracing::warn!(node = %self.me, peer = %node, "too many nodes, this one ignored");
+            tracing::warn!(node = %self.me, peer = %node, "peer table is full, ignoring this node");
             return false;
         }
         change(peers.entry(node.clone()).or_default());
         new
     }
 
-    /// All peers and where they are.
+    /// Returns all peers with their addresses.
     pub(crate) fn addresses(&self) -> Vec<(NodeId, SocketAddr)> {
         self.lock()
             .iter()
@@ -135,17 +140,18 @@ impl PeerTable {
             .collect()
     }
 
-    /// Where to dial at the n-th attempt: what was told and what was learnt take turns.
+    /// Returns the address for the next dial. Attempts alternate between the learned and the
+    /// configured address.
     pub(crate) fn address(&self, node: &NodeId) -> Option<SocketAddr> {
         self.lock().get(node).and_then(|peer| peer.address(peer.failures))
     }
 
-    /// Told when somebody wants a link now.
+    /// Returns the signal that requests an immediate dial to `node`.
     pub(crate) fn wanted(&self, node: &NodeId) -> Arc<Notify> {
         self.lock().entry(node.clone()).or_default().wanted.clone()
     }
 
-    /// Whether a node is known to be at this address.
+    /// Returns whether any known peer has this IP address.
     pub(crate) fn is_known(&self, ip: IpAddr) -> bool {
         let ip = ip.to_canonical();
         let is_at =
@@ -155,28 +161,29 @@ impl PeerTable {
             .any(|peer| is_at(peer.static_addr) || is_at(peer.learned.map(|(_, addr)| addr)))
     }
 
-    /// Strikes a peer out that must have no link any more.
-    pub(crate) fn strike(&self, node: &NodeId) {
+    /// Removes a peer that is no longer admitted.
+    pub(crate) fn remove(&self, node: &NodeId) {
         self.lock().remove(node);
         self.notify_change();
     }
 
-    /// The kept link.
+    /// Returns the active link to `node`.
     pub(crate) fn link(&self, node: &NodeId) -> Option<Arc<Link>> {
         self.lock().get(node)?.link.clone()
     }
 
-    /// The name of the last link to it that was lost.
+    /// Returns the id of the last lost link to `node`.
     pub(crate) fn lost(&self, node: &NodeId) -> Option<u64> {
         self.lock().get(node)?.lost.map(|lost| lost.id)
     }
 
-    /// All kept links.
+    /// Returns all active links.
     pub(crate) fn links(&self) -> Vec<Arc<Link>> {
         self.lock().values().filter_map(|peer| peer.link.clone()).collect()
     }
 
-    /// A dial failed. True at the first failure since the last link: worth a line in the log.
+    /// Records a failed dial. Returns `true` for the first failure since the last link, which is
+    /// the one to log.
     pub(crate) fn failed(&self, node: &NodeId, why: String) -> bool {
         let first = self.lock().get_mut(node).is_some_and(|peer| {
             peer.failures = peer.failures.saturating_add(1);
@@ -187,14 +194,14 @@ impl PeerTable {
         first
     }
 
-    /// Decides between a new link and the one that is kept. `lost` is what the dialler said it
-    /// knows to be lost.
+    /// Chooses between a new link and the active one. `lost` is the id of the link that the dialer
+    /// reported as lost.
     pub(crate) fn install(&self, link: &Arc<Link>, lost: Option<u64>) -> Installed {
         let mut peers = self.lock();
         let peer = peers.entry(link.peer.clone()).or_default();
         if let Some(kept) = &peer.link
             && kept.connection.close_reason().is_none()
-            && !replaces(&Facts::of(link), &Facts::of(kept), lost)
+            && !replaces(&LinkPriority::of(link), &LinkPriority::of(kept), lost)
         {
             return Installed::Superseded;
         }
@@ -211,7 +218,7 @@ impl PeerTable {
         }
     }
 
-    /// A link is lost. True when it was the kept one.
+    /// Records the loss of a link. Returns `true` if it was the active link.
     pub(crate) fn lose(&self, link: &Arc<Link>) -> bool {
         let kept = self.lock().get_mut(&link.peer).is_some_and(|peer| {
             let kept = peer.link.as_ref().is_some_and(|kept| Arc::ptr_eq(kept, link));
@@ -226,8 +233,8 @@ impl PeerTable {
         kept
     }
 
-    /// Strikes a peer out that only gossip knew. False when there is a link to it or the operator
-    /// named it.
+    /// Removes a peer that is known only through gossip. Returns `false` if the peer has a link or
+    /// a configured address.
     pub(crate) fn forget(&self, node: &NodeId) -> bool {
         let mut peers = self.lock();
         let gone =
@@ -238,17 +245,18 @@ impl PeerTable {
         gone
     }
 
-    /// Our links that were heard lately, and their round trips in microseconds, for `to`.
+    /// Builds the link report for `to`: our other links that received a packet recently, with their
+    /// round-trip times in microseconds.
     pub(crate) fn report(&self, to: &NodeId) -> Vec<(NodeId, u32)> {
         let links =
-            self.links().into_iter().filter(|link| link.peer != *to && link.is_heard_lately());
+            self.links().into_iter().filter(|link| link.peer != *to && link.is_recently_active());
         let report = links.map(|link| {
             (link.peer.clone(), u32::try_from(link.rtt().as_micros()).unwrap_or(u32::MAX))
         });
         report.take(REPORTED_LINKS_MAX).collect()
     }
 
-    /// A peer's healthy links.
+    /// Records a peer's report of its healthy links.
     pub(crate) fn reported(&self, link: &Link, links: Vec<(NodeId, u32)>) {
         if let Some(peer) = self.lock().get_mut(&link.peer) {
             peer.reported = links
@@ -259,8 +267,9 @@ impl PeerTable {
         }
     }
 
-    /// Incarnations of peers to which the link went silent or was lost, and whom no peer reports to
-    /// hear either. A node that hears nobody at all says nothing: the silence may be its own.
+    /// Returns the peer incarnations whose link is silent or lost and to which no other peer
+    /// reports a link. Returns nothing if this node has several peers and no healthy link at all,
+    /// because it may itself be isolated.
     pub(crate) fn unheard(&self) -> Vec<(NodeId, u64)> {
         let peers = self.lock();
         let silent = peers.iter().filter_map(|(node, peer)| match &peer.link {
@@ -279,16 +288,26 @@ impl PeerTable {
         unheard.map(|(node, incarnation)| (node.clone(), incarnation)).collect()
     }
 
-    /// The ways to a peer; `drains` tells who goes away soon. None: nobody has told where it is.
-    pub(crate) fn ways(&self, target: &NodeId, drains: impl Fn(&NodeId) -> bool) -> Option<Ways> {
+    /// Returns the routes to `target`, or `None` if it is unknown. `drains` returns whether a node
+    /// is draining.
+    pub(crate) fn routes(
+        &self,
+        target: &NodeId,
+        drains: impl Fn(&NodeId) -> bool,
+    ) -> Option<Routes> {
         let peers = self.lock();
         let peer = peers.get(target)?;
         let legs = peers.iter().filter_map(|(via, relay)| {
             let link = relay.link.as_ref().filter(|link| link.is_healthy())?;
             let theirs = *relay.reported.get(target).filter(|_| relay.has_reported())?;
-            Some(Leg { via: via.clone(), mine: link.rtt(), theirs, draining: drains(via) })
+            Some(RelayCandidate {
+                via: via.clone(),
+                mine: link.rtt(),
+                theirs,
+                draining: drains(via),
+            })
         });
-        Some(Ways {
+        Some(Routes {
             direct: peer.link.clone(),
             detours: detours(self.me.region, target, legs),
             broken: peer.failures > 0 || peer.lost.is_some(),
@@ -296,7 +315,7 @@ impl PeerTable {
         })
     }
 
-    /// Everybody known.
+    /// Returns the ids of all known peers.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
         self.lock().keys().cloned().collect()
     }
@@ -307,7 +326,7 @@ impl Peer {
         self.link.as_ref().is_some_and(|link| link.is_healthy())
     }
 
-    /// Lately.
+    /// Returns whether the peer has sent a link report recently.
     fn has_reported(&self) -> bool {
         self.reported_at.is_some_and(|at| at.elapsed() < REPORT_AGE_MAX)
     }
@@ -322,14 +341,15 @@ impl Peer {
     }
 }
 
-/// What the choice between two links to one peer depends on: the same at both ends.
-struct Facts {
+/// The properties that decide between two links to the same peer. Both ends must reach the same
+/// decision from them.
+struct LinkPriority {
     id: u64,
     incarnation: u64,
     dialled_by_smaller: bool,
 }
 
-impl Facts {
+impl LinkPriority {
     fn of(link: &Link) -> Self {
         Self {
             id: link.id,
@@ -339,10 +359,10 @@ impl Facts {
     }
 }
 
-/// Does a new link replace the kept one? A later incarnation of the peer does; so does one whose
-/// dialler knows that the kept one is lost. Otherwise both dialled at once, and that of the smaller
-/// name is kept.
-fn replaces(new: &Facts, kept: &Facts, lost: Option<u64>) -> bool {
+/// Returns whether a new link replaces the active one. A newer incarnation of the peer wins, and so
+/// does a link whose dialer reports the active one as lost. Otherwise both nodes dialed at the same
+/// time, and the link dialed by the smaller id wins.
+fn replaces(new: &LinkPriority, kept: &LinkPriority, lost: Option<u64>) -> bool {
     if new.incarnation != kept.incarnation {
         return new.incarnation > kept.incarnation;
     }
@@ -353,52 +373,60 @@ fn replaces(new: &Facts, kept: &Facts, lost: Option<u64>) -> bool {
 mod tests {
     use super::*;
 
-    fn facts(id: u64, incarnation: u64, dialled_by_smaller: bool) -> Facts {
-        Facts { id, incarnation, dialled_by_smaller }
+    fn facts(id: u64, incarnation: u64, dialled_by_smaller: bool) -> LinkPriority {
+        LinkPriority { id, incarnation, dialled_by_smaller }
     }
 
     #[test]
-    fn when_both_dial_at_once_both_keep_the_one_of_the_smaller_name_whichever_comes_first() {
+    fn simultaneous_dials_keep_the_link_of_the_smaller_id_in_either_order() {
         let (smaller, larger) = (facts(1, 1, true), facts(2, 1, false));
         assert!(replaces(&smaller, &larger, None));
         assert!(!replaces(&larger, &smaller, None));
     }
 
     #[test]
-    fn a_dialler_that_lost_the_kept_link_is_believed() {
+    fn a_new_link_wins_if_its_dialer_reports_the_active_link_as_lost() {
         let (kept, new) = (facts(1, 1, true), facts(2, 1, false));
         assert!(replaces(&new, &kept, Some(1)));
-        assert!(!replaces(&new, &kept, Some(77)), "it lost an older one: this is a race");
+        assert!(
+            !replaces(&new, &kept, Some(77)),
+            "the dialer lost an older link, so this is a simultaneous dial"
+        );
     }
 
     #[test]
-    fn a_later_incarnation_always_wins_and_an_earlier_never() {
+    fn the_newer_incarnation_always_wins() {
         assert!(replaces(&facts(2, 2, false), &facts(1, 1, true), None));
         assert!(!replaces(&facts(2, 1, true), &facts(1, 2, false), Some(1)));
     }
 
     #[test]
-    fn static_and_learned_addresses_take_turns_and_a_later_incarnation_is_believed() {
+    fn static_and_learned_addresses_alternate_and_the_newer_incarnation_wins() {
         let peers = PeerTable::new("r1/core/1".parse().unwrap());
         let peer: NodeId = "r2/core/1".parse().unwrap();
-        let [told, first, second] = [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        let [configured, first, second] =
+            [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         assert!(peers.address(&peer).is_none());
-        assert!(peers.add_static(&peer, told));
-        assert_eq!(peers.address(&peer), Some(told));
+        assert!(peers.add_static(&peer, configured));
+        assert_eq!(peers.address(&peer), Some(configured));
         assert!(!peers.add_learned(&peer, 5, first));
         assert_eq!(peers.address(&peer), Some(first));
-        peers.add_learned(&peer, 4, told);
-        assert_eq!(peers.address(&peer), Some(first), "an earlier incarnation is not believed");
+        peers.add_learned(&peer, 4, configured);
+        assert_eq!(
+            peers.address(&peer),
+            Some(first),
+            "the address of an older incarnation is ignored"
+        );
         peers.add_learned(&peer, 6, second);
         assert_eq!(peers.address(&peer), Some(second));
         assert!(peers.failed(&peer, "no answer".to_owned()));
-        assert_eq!(peers.address(&peer), Some(told));
+        assert_eq!(peers.address(&peer), Some(configured));
         assert!(!peers.failed(&peer, "no answer".to_owned()));
         assert_eq!(peers.address(&peer), Some(second));
     }
 
     #[test]
-    fn a_node_does_not_know_itself() {
+    fn a_node_is_not_added_to_its_own_peer_table() {
         let me: NodeId = "r1/core/1".parse().unwrap();
         let peers = PeerTable::new(me.clone());
         assert!(!peers.add_static(&me, SocketAddr::from(([127, 0, 0, 1], 1))));

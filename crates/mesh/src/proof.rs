@@ -1,6 +1,7 @@
-//! Whom a certificate names: exactly one URI SAN of the form `hearth://mesh/r1/core/2`.
+//! Extracts the node id from a certificate, which must have exactly one URI SAN of the form
+//! `hearth://mesh/r1/core/2`.
 //!
-//! Only reads. Whether the chain leads to the authority is checked in `tls`.
+//! This module only parses certificates. `tls` verifies the chain.
 
 use rustls_pki_types::CertificateDer;
 use wire::NodeId;
@@ -9,24 +10,25 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 const PREFIX: &str = "hearth://mesh/";
 
-/// Why a certificate does not prove a node.
+/// The reason a certificate does not authenticate a node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
-    /// Not PEM of what it should be.
-    #[error("{0}: not PEM, or nothing in it")]
+    /// The named input is not valid PEM of the expected type.
+    #[error("{0}: empty or not PEM")]
     Pem(&'static str),
-    /// Not a certificate.
+    /// The input is not a valid X.509 certificate.
     #[error("not a certificate")]
     Malformed,
-    /// No `hearth://mesh/` name in it, more than one, or one that is no node.
+    /// The certificate has no `hearth://mesh/` name, more than one, or one that is not a valid node
+    /// id.
     #[error("the certificate must name one node as hearth://mesh/r1/core/2; it names {0}")]
     Name(String),
-    /// Another node than it should be.
+    /// The certificate belongs to a different node.
     #[error("the certificate is that of {proven}, not of {expected}")]
     Other {
-        /// Whom it names.
+        /// The node id in the certificate.
         proven: NodeId,
-        /// Whom it should.
+        /// The expected node id.
         expected: NodeId,
     },
     /// The key and the certificate, or the authority, cannot be used for TLS.
@@ -34,12 +36,12 @@ pub enum IdentityError {
     Tls(String),
 }
 
-/// The name under which the authority knows a node.
+/// Returns the URI SAN that identifies `node`.
 pub(crate) fn uri_of(node: &NodeId) -> String {
     format!("{PREFIX}{node}")
 }
 
-/// Whom the certificate names.
+/// Returns the node id in the certificate.
 pub(crate) fn node_of(cert: &CertificateDer<'_>) -> Result<NodeId, IdentityError> {
     let (_, cert) = X509Certificate::from_der(cert).map_err(|_| IdentityError::Malformed)?;
     let names = cert.subject_alternative_name().map_err(|_| IdentityError::Malformed)?;
@@ -58,23 +60,23 @@ pub(crate) fn node_of(cert: &CertificateDer<'_>) -> Result<NodeId, IdentityError
     }
 }
 
-/// The serial number of a certificate; see [`one_spelling`].
+/// Returns the certificate's serial number in the format of [`normalize_serial`].
 pub(crate) fn serial_of(cert: &CertificateDer<'_>) -> Result<String, IdentityError> {
     let (_, cert) = X509Certificate::from_der(cert).map_err(|_| IdentityError::Malformed)?;
     let digits: String = cert.raw_serial().iter().map(|byte| format!("{byte:02x}")).collect();
-    Ok(one_spelling(&digits))
+    Ok(normalize_serial(&digits))
 }
 
-/// A serial number in hexadecimal, as `openssl x509 -serial` shows it but in lower case and without
-/// zeros in front. Zero is `0`.
-pub(crate) fn one_spelling(serial: &str) -> String {
+/// Converts a hexadecimal serial number, as printed by `openssl x509 -serial`, to lowercase without
+/// leading zeros. Zero becomes `0`.
+pub(crate) fn normalize_serial(serial: &str) -> String {
     match serial.trim_start_matches('0') {
         "" => "0".to_owned(),
         digits => digits.to_ascii_lowercase(),
     }
 }
 
-/// When a certificate ends, in seconds since 1970.
+/// Returns when the certificate expires, in seconds since the Unix epoch.
 pub(crate) fn ends_at(cert: &CertificateDer<'_>) -> Result<u64, IdentityError> {
     let (_, cert) = X509Certificate::from_der(cert).map_err(|_| IdentityError::Malformed)?;
     Ok(u64::try_from(cert.validity().not_after.timestamp()).unwrap_or_default())
@@ -95,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn exactly_one_name_of_a_node_is_taken() {
+    fn a_certificate_must_contain_exactly_one_node_id() {
         let proven = node_of(&certificate(&["https://elsewhere/", "hearth://mesh/r1/core/2"]));
         assert_eq!(proven.unwrap().to_string(), "r1/core/2");
         for bad in [
@@ -111,7 +113,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn garbage_is_never_a_panic(
+        fn malformed_certificates_never_cause_a_panic(
             bytes in proptest::collection::vec(any::<u8>(), 0..200),
             at in 0usize..300,
             to: u8,

@@ -1,5 +1,5 @@
-//! A QUIC stream without frames: what a relay carries, and what lies below the TLS of a relayed
-//! channel.
+//! An unframed QUIC stream, as forwarded by a relay and used underneath the TLS session of a
+//! relayed channel.
 
 use std::io::Cursor;
 
@@ -7,14 +7,14 @@ use bytes::Bytes;
 use quinn::{RecvStream, SendStream};
 use tokio::io::{AsyncReadExt as _, Chain, Join};
 
-/// Both directions, and what was read already.
+/// Both directions of a stream, plus any bytes that were already read from it.
 pub(crate) struct RawStream {
     pub(crate) send: SendStream,
     pub(crate) recv: RecvStream,
     pub(crate) ahead: Bytes,
 }
 
-/// The same as one byte stream.
+/// A [`RawStream`] as a single duplex byte stream.
 pub(crate) type Pipe = Join<Chain<Cursor<Bytes>, RecvStream>, SendStream>;
 
 impl RawStream {

@@ -1,9 +1,9 @@
-//! Channels through a node of a third region, when the direct link is cut or much slower.
+//! Relays channels through a node in a third region when the direct link is cut or much slower.
 //!
-//! The opener asks the relay for a stream to the target; inside it opener and target speak TLS with
-//! each other, with the same certificates as on a link. The relay carries ciphertext, and neither
-//! end believes what it says about the other. A relay uses its direct links only, so there is one
-//! hop at most and no loop.
+//! The opener requests a stream to the target from the relay. Inside that stream, the opener and
+//! the target run TLS with the same certificates as on a direct link. The relay forwards only
+//! ciphertext, and neither end relies on it to identify the other. A relay uses only its direct
+//! links, so there is at most one hop and no routing loop.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,12 +24,12 @@ use crate::open::open_header;
 use crate::streams::{self, HEADER_TIMEOUT};
 use crate::tls;
 
-/// Chunks carried at once.
+/// Maximum number of chunks forwarded per read.
 const CHUNKS_AT_ONCE: usize = 32;
-/// How long a relay waits for a stream on its own link.
+/// Timeout for the relay to open a stream on its link to the target.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why a channel could not be opened through a relay.
+/// An error from opening a channel through a relay.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RelayError {
     #[error("{0}")]
@@ -40,14 +40,14 @@ pub(crate) enum RelayError {
     Identity(#[from] crate::proof::IdentityError),
     #[error("{0}")]
     NotAdmitted(#[from] crate::admission::NotAdmitted),
-    #[error("end to end: {0}")]
+    #[error("end-to-end TLS: {0}")]
     Tls(#[from] std::io::Error),
-    #[error("the link is not plain")]
+    #[error("unexpected stream type or header on a relayed channel")]
     NotPlain,
 }
 
-/// Opener's side: through `via` to `target`. Takes a round trip to the target. The deadline is the
-/// caller's.
+/// Opens a channel to `target` through the relay `via`. Takes one round trip to the target. The
+/// caller applies the timeout.
 pub(crate) async fn open(
     ctx: &NodeContext,
     via: &Arc<Link>,
@@ -59,7 +59,7 @@ pub(crate) async fn open(
     outer.halves().0.send(StreamHeader::Relay(target.clone()).to_bytes()).await?;
     let raw = outer.into_raw().ok_or(RelayError::NotPlain)?;
     let connector = TlsConnector::from(Arc::new(ctx.tls().relayed_client(target)?));
-    let name = ServerName::try_from(tls::SERVER_NAME).expect("a constant that is a name");
+    let name = ServerName::try_from(tls::SERVER_NAME).expect("the constant is a valid server name");
     let tunnel = connector.connect(name, raw.into_pipe()).await?;
     let mut channel = Channel::relayed(target.clone(), TlsStream::Client(tunnel), via.hold());
     channel.halves().0.send(open_header(ctx, purpose)).await?;
@@ -67,10 +67,10 @@ pub(crate) async fn open(
     Ok(channel.with_features(link.map(|link| ctx.features.shared_with(&link.features))))
 }
 
-/// Relay's side: carries a stream of `from` to `target` until both ends are done with it.
+/// Acts as the relay: forwards a stream between `from` and `target` until both ends have closed it.
 pub(crate) async fn carry(ctx: &NodeContext, from: &Arc<Link>, target: &NodeId, channel: Channel) {
     let Ok(_permit) = ctx.relays.try_acquire() else {
-        tracing::warn!(node = %ctx.node, peer = %from.peer, %target, "too many relayed channels: refused");
+        tracing::warn!(node = %ctx.node, peer = %from.peer, %target, "too many relayed channels, rejecting a new one");
         return channel.refuse(codes::BUSY);
     };
     let link = ctx.peers.link(target).filter(|link| link.is_healthy() && *target != from.peer);
@@ -93,7 +93,8 @@ pub(crate) async fn carry(ctx: &NodeContext, from: &Arc<Link>, target: &NodeId, 
     tokio::join!(pump(here.recv, there.send), pump(there.recv, here.send));
 }
 
-/// One way. Flow control passes through: what cannot be written is not read.
+/// Forwards one direction. Backpressure propagates, because nothing more is read until the write
+/// completes.
 async fn pump(mut from: RecvStream, mut to: SendStream) {
     let stopped = to.stopped();
     tokio::pin!(stopped);
@@ -130,22 +131,28 @@ async fn pump(mut from: RecvStream, mut to: SendStream) {
     }
 }
 
-/// Target's side: a stream that `via` says comes from `origin`, which must prove it.
-pub(crate) async fn land(ctx: &NodeContext, via: &Arc<Link>, origin: &NodeId, channel: Channel) {
+/// Accepts a relayed stream at the target. `via` claims that it comes from `origin`, which the TLS
+/// handshake must confirm.
+pub(crate) async fn accept_relayed(
+    ctx: &NodeContext,
+    via: &Arc<Link>,
+    origin: &NodeId,
+    channel: Channel,
+) {
     let landed = timeout(HEADER_TIMEOUT, handshake(ctx, via, channel)).await;
     let (peer, purpose, channel) = match landed {
         Ok(Ok(arrival)) => arrival,
         Ok(Err(error)) => {
-            tracing::warn!(node = %ctx.node, via = %via.peer, %origin, %error, "relayed channel refused");
+            tracing::warn!(node = %ctx.node, via = %via.peer, %origin, %error, "relayed channel rejected");
             return;
         }
         Err(_) => {
-            tracing::warn!(node = %ctx.node, via = %via.peer, %origin, "relayed channel refused: too slow");
+            tracing::warn!(node = %ctx.node, via = %via.peer, %origin, "relayed channel rejected: handshake timed out");
             return;
         }
     };
     if peer != *origin {
-        tracing::warn!(node = %ctx.node, via = %via.peer, %origin, proven = %peer, "the relay named another origin");
+        tracing::warn!(node = %ctx.node, via = %via.peer, %origin, proven = %peer, "the origin reported by the relay does not match the certificate");
         return channel.refuse(codes::CLAIM);
     }
     ctx.arrive((peer, purpose, channel));
@@ -159,9 +166,9 @@ async fn handshake(
     let raw = channel.into_raw().ok_or(RelayError::NotPlain)?;
     let acceptor = TlsAcceptor::from(Arc::new(ctx.tls().relayed_server()?));
     let tunnel = acceptor.accept(raw.into_pipe()).await?;
-    let shown = tunnel.get_ref().1.peer_certificates();
-    let peer = tls::proven(shown)?;
-    ctx.admission().check(&peer, shown.and_then(|chain| chain.first()))?;
+    let peer_chain = tunnel.get_ref().1.peer_certificates();
+    let peer = tls::proven(peer_chain)?;
+    ctx.admission().check(&peer, peer_chain.and_then(|chain| chain.first()))?;
     let mut channel = Channel::relayed(peer.clone(), TlsStream::Server(tunnel), via.hold());
     match streams::read_header(&mut channel).await {
         Ok(StreamHeader::Open { purpose, features }) => {

@@ -1,5 +1,5 @@
-//! Takes or closes connections as the operator's [`Admission`](crate::Admission) says, when they
-//! are made and whenever it changes.
+//! Enforces the operator's [`Admission`](crate::Admission) on new connections, and on existing ones
+//! whenever it changes.
 
 use quinn::Connection;
 use rustls_pki_types::CertificateDer;
@@ -9,27 +9,28 @@ use crate::admission::NotAdmitted;
 use crate::context::NodeContext;
 use crate::{codes, tls};
 
-/// What the other end of a connection has shown, leaf first.
-pub(crate) fn shown(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
+/// Returns the peer's certificate chain, leaf first.
+pub(crate) fn peer_chain(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
     connection.peer_identity()?.downcast().ok().map(|chain| *chain)
 }
 
-/// Takes the node at the other end of a new connection, or closes it.
+/// Checks the peer of a new connection, and closes the connection if the peer is not admitted.
 pub(crate) fn admit(
     ctx: &NodeContext,
     node: &NodeId,
     connection: &Connection,
 ) -> Result<(), NotAdmitted> {
-    let chain = shown(connection);
+    let chain = peer_chain(connection);
     let leaf = chain.as_deref().and_then(<[_]>::first);
     ctx.admission().check(node, leaf).inspect_err(|error| refuse(connection, error))
 }
 
-/// Closes what is not admitted, or not proven, any more. The dialler of an unnamed peer ends.
+/// Closes links whose peer is no longer admitted or trusted. Wakes the dial tasks of unlisted peers
+/// so that they exit.
 pub(crate) fn review(ctx: &NodeContext) {
     let (admission, tls) = (ctx.admission(), ctx.tls());
     for link in ctx.peers.links() {
-        let chain = shown(&link.connection);
+        let chain = peer_chain(&link.connection);
         let chain = chain.as_deref().unwrap_or_default();
         let checked = admission.check(&link.peer, chain.first()).and_then(|()| {
             let trusted = tls::still_proves(&tls, chain);

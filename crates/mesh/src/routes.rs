@@ -1,43 +1,44 @@
-//! Which way to a node: over the direct link, or through a node of a third region. Pure; all times
-//! are measured.
+//! Chooses between the direct link and a relay in a third region, based on measured round-trip
+//! times. Performs no I/O.
 
 use std::time::Duration;
 
 use wire::{NodeId, RegionId};
 
-/// A node that could carry a channel.
+/// A node that could relay a channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Leg {
-    /// Which.
+pub(crate) struct RelayCandidate {
+    /// The relay's id.
     pub(crate) via: NodeId,
-    /// Round trip from here to it, over a healthy link.
+    /// Round-trip time from this node to the relay, over a healthy link.
     pub(crate) mine: Duration,
-    /// Round trip from it to the target, as it reported lately.
+    /// Round-trip time from the relay to the target, as recently reported by the relay.
     pub(crate) theirs: Duration,
-    /// It goes away soon.
+    /// Whether the relay is draining.
     pub(crate) draining: bool,
 }
 
-/// A way through another node.
+/// A route through a relay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Detour {
-    /// Which.
+    /// The relay's id.
     pub(crate) via: NodeId,
-    /// The whole round trip.
+    /// The total round-trip time.
     pub(crate) rtt: Duration,
     draining: bool,
 }
 
-/// The detour must be shorter by this much and by a fifth: a relay costs work, and measurements
-/// waver.
+/// A relayed route must be faster by this much and by 20%, because relaying has a cost and
+/// measurements are noisy.
 const DETOUR_GAIN: Duration = Duration::from_millis(10);
 
-/// The detours from `here` to `target`, best first: those that stay before those that drain, then
-/// the shortest. A relay stands in a third region, whose link is cut for its own reasons only.
+/// Returns the relayed routes from `here` to `target`, best first: draining relays last, and
+/// otherwise by round-trip time. A relay must be in a third region, so that its links fail
+/// independently of the direct one.
 pub(crate) fn detours(
     here: RegionId,
     target: &NodeId,
-    legs: impl IntoIterator<Item = Leg>,
+    legs: impl IntoIterator<Item = RelayCandidate>,
 ) -> Vec<Detour> {
     let mut detours: Vec<Detour> = legs
         .into_iter()
@@ -48,7 +49,7 @@ pub(crate) fn detours(
     detours
 }
 
-/// Is the detour so much shorter than a healthy direct link that it is worth it?
+/// Returns whether a relayed route is fast enough to be preferred over a healthy direct link.
 pub(crate) fn is_worth_it(direct: Duration, detour: Duration) -> bool {
     detour + DETOUR_GAIN < direct && detour * 5 < direct * 4
 }
@@ -57,18 +58,18 @@ pub(crate) fn is_worth_it(direct: Duration, detour: Duration) -> bool {
 mod tests {
     use super::*;
 
-    fn leg(via: &str, mine: u64, theirs: u64, draining: bool) -> Leg {
+    fn leg(via: &str, mine: u64, theirs: u64, draining: bool) -> RelayCandidate {
         let ms = Duration::from_millis;
-        Leg { via: via.parse().unwrap(), mine: ms(mine), theirs: ms(theirs), draining }
+        RelayCandidate { via: via.parse().unwrap(), mine: ms(mine), theirs: ms(theirs), draining }
     }
 
-    fn ways(legs: Vec<Leg>) -> Vec<String> {
+    fn ways(legs: Vec<RelayCandidate>) -> Vec<String> {
         let target = "r3/core/1".parse().unwrap();
         detours(RegionId(1), &target, legs).into_iter().map(|way| way.via.to_string()).collect()
     }
 
     #[test]
-    fn the_shortest_whole_way_comes_first_and_a_draining_relay_last() {
+    fn routes_are_sorted_by_total_round_trip_time_with_draining_relays_last() {
         let legs = vec![
             leg("r2/core/1", 10, 90, false),
             leg("r4/core/1", 40, 20, false),
@@ -78,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_third_region_relays() {
+    fn only_nodes_in_a_third_region_act_as_relays() {
         assert!(
             ways(vec![leg("r1/core/2", 1, 1, false), leg("r3/core/2", 1, 1, false)]).is_empty()
         );
@@ -88,7 +89,7 @@ mod tests {
     fn a_detour_must_be_clearly_shorter() {
         let ms = Duration::from_millis;
         assert!(is_worth_it(ms(200), ms(100)));
-        assert!(!is_worth_it(ms(200), ms(170)), "a fifth");
-        assert!(!is_worth_it(ms(12), ms(4)), "ten milliseconds");
+        assert!(!is_worth_it(ms(200), ms(170)), "the gain is below 20%");
+        assert!(!is_worth_it(ms(12), ms(4)), "the gain is below 10 ms");
     }
 }

@@ -1,4 +1,4 @@
-//! One line a second of a kind that others can cause at will.
+//! Rate limiting for log lines that remote parties can trigger at will.
 
 use std::time::Duration;
 
@@ -6,14 +6,14 @@ use tokio::time::Instant;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Says which of many like lines is written.
+/// Allows one log line per second.
 #[derive(Debug, Default)]
 pub(crate) struct Sampler {
     last: Option<Instant>,
 }
 
 impl Sampler {
-    /// True at most once a second.
+    /// Returns `true` at most once per second.
     pub(crate) fn take(&mut self) -> bool {
         let now = Instant::now();
         let due = self.last.is_none_or(|last| now - last >= INTERVAL);

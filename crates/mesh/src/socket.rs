@@ -1,5 +1,6 @@
-//! The UDP socket under quinn: the operating system's with its offloads, or a virtual one; behind
-//! both a gate for cuts, and a switch that makes the node fall silent as a crash does.
+//! The UDP socket underneath quinn: either an OS socket, with its offloads, or a virtual one. Both
+//! support simulated network partitions and a mute switch that silences the node as if it had
+//! crashed.
 
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
@@ -12,7 +13,7 @@ use net::{Gate, Udp, VirtualUdp};
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, Runtime, TokioRuntime, UdpPoller};
 
-/// From then on nothing is sent or received.
+/// A switch that, once set, drops all sent and received packets.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Mute(Arc<AtomicBool>);
 
@@ -26,7 +27,7 @@ impl Mute {
     }
 }
 
-/// The socket as quinn wants it.
+/// Wraps a socket for use by quinn.
 pub(crate) fn wrap(udp: Udp, mute: Mute) -> io::Result<Arc<dyn AsyncUdpSocket>> {
     Ok(match udp {
         Udp::Os { socket, gate } => {
@@ -65,7 +66,7 @@ impl AsyncUdpSocket for OsSocket {
         let silent = self.mute.is_set();
         for one in &mut meta[..received] {
             if silent || self.gate.as_ref().is_some_and(|gate| !gate.passes(one.addr)) {
-                // quinn passes over an empty datagram.
+                // quinn ignores empty datagrams.
                 one.len = 0;
             }
         }
@@ -138,7 +139,7 @@ impl AsyncUdpSocket for VirtualSocket {
     }
 }
 
-/// A virtual socket never blocks a sender.
+/// A poller for virtual sockets, which never block on send.
 #[derive(Debug)]
 struct AlwaysWritable;
 

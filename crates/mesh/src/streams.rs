@@ -1,4 +1,5 @@
-//! Streams that a peer opens on a link: each begins with a head that says what it is.
+//! Dispatches the streams that a peer opens on a link. Each starts with a header that identifies
+//! its type.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +15,10 @@ use crate::context::NodeContext;
 use crate::link::Link;
 use crate::relay;
 
-/// A stream whose head has not come within this is reset.
+/// A stream is reset if its header does not arrive within this time.
 pub(crate) const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Reads the head of one stream and sends it where it belongs. Whatever is wrong with it resets
-/// this stream only.
+/// Reads a stream's header and dispatches the stream. Any error resets only this stream.
 pub(crate) async fn serve(
     ctx: Arc<NodeContext>,
     link: Arc<Link>,
@@ -35,18 +35,18 @@ pub(crate) async fn serve(
             return relay::carry(&ctx, &link, &target, channel).await;
         }
         Ok(Ok(StreamHeader::Relayed(origin))) => {
-            return relay::land(&ctx, &link, &origin, channel).await;
+            return relay::accept_relayed(&ctx, &link, &origin, channel).await;
         }
         Ok(Ok(StreamHeader::Unknown(_))) => codes::UNSUPPORTED,
         Ok(Ok(StreamHeader::Control)) | Err(_) => codes::PROTOCOL,
         Ok(Err(_)) => codes::MALFORMED,
     };
     let (node, peer, why) = (&ctx.node, &link.peer, codes::name(refusal));
-    tracing::warn!(%node, %peer, why, "refused a stream");
+    tracing::warn!(%node, %peer, why, "rejected a stream");
     channel.refuse(refusal);
 }
 
-/// The head of a stream: its first frame.
+/// Reads the stream header, which is the first frame.
 pub(crate) async fn read_header(channel: &mut Channel) -> Result<StreamHeader, CodecError> {
     match channel.halves().1.recv_up_to(HEADER_BYTES_MAX).await {
         Ok(Some(frame)) => StreamHeader::from_bytes(&frame),

@@ -1,8 +1,9 @@
-//! Mutual TLS: both sides show a certificate of the mesh's authority, and the dialler takes nobody
-//! but whom it dials.
+//! Mutual TLS. Both sides present a certificate from the mesh's authority, and the dialer accepts
+//! only the node that it dialed.
 //!
-//! The provider is handed over by name (ring), never taken from the process: the simulator depends
-//! on it. There is no resumption: a resumed session would skip the certificate.
+//! The crypto provider (ring) is passed explicitly instead of using the process default, because
+//! the simulator depends on it. Session resumption is disabled, since a resumed session would skip
+//! certificate verification.
 
 use std::sync::Arc;
 
@@ -24,13 +25,14 @@ use wire::NodeId;
 use crate::ca::Identity;
 use crate::proof::{self, IdentityError};
 
-/// What TLS is told to be the server's name; who the server is, its URI SAN says.
+/// Placeholder server name for the TLS API. The server is identified by its URI SAN instead.
 pub(crate) const SERVER_NAME: &str = "mesh.hearth.internal";
 
-/// Application protocol of the TLS inside a relayed stream: never to be taken for that of a link.
+/// ALPN protocol of the TLS session inside a relayed stream. It differs from a link's so that the
+/// two cannot be confused.
 const RELAYED_ALPN: &[u8] = b"hearth-mesh/1+relayed";
 
-/// Makes the TLS configurations of one node.
+/// Builds a node's TLS configurations.
 pub(crate) struct Tls {
     provider: Arc<CryptoProvider>,
     roots: Arc<RootCertStore>,
@@ -39,7 +41,7 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    /// For this identity, which must be that of `node`.
+    /// Creates the builder for `identity`, which must belong to `node`.
     pub(crate) fn new(node: &NodeId, identity: Identity) -> Result<Self, IdentityError> {
         let proven = identity.node()?;
         if proven != *node {
@@ -54,46 +56,46 @@ impl Tls {
         let chain = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
             .map_err(|error| IdentityError::Tls(error.to_string()))?;
-        let tls = Self { provider, roots, identity, clients: Arc::new(AnyNode { chain }) };
+        let tls = Self { provider, roots, identity, clients: Arc::new(AnyNodeVerifier { chain }) };
         tls.server(wire::version::ALPN)?;
         tls.client(node, wire::version::ALPN)?;
         Ok(tls)
     }
 
-    /// To dial `expected` over QUIC.
+    /// Returns the QUIC client configuration for dialing `expected`.
     pub(crate) fn quic_client(&self, expected: &NodeId) -> Result<QuicClientConfig, IdentityError> {
         QuicClientConfig::try_from(self.client(expected, wire::version::ALPN)?)
             .map_err(|error| IdentityError::Tls(error.to_string()))
     }
 
-    /// To be dialled over QUIC.
+    /// Returns the QUIC server configuration.
     pub(crate) fn quic_server(&self) -> Result<QuicServerConfig, IdentityError> {
         QuicServerConfig::try_from(self.server(wire::version::ALPN)?)
             .map_err(|error| IdentityError::Tls(error.to_string()))
     }
 
-    /// To reach `expected` through a relay.
+    /// Returns the client configuration for reaching `expected` through a relay.
     pub(crate) fn relayed_client(&self, expected: &NodeId) -> Result<ClientConfig, IdentityError> {
         self.client(expected, RELAYED_ALPN)
     }
 
-    /// To be reached through a relay.
+    /// Returns the server configuration for relayed channels.
     pub(crate) fn relayed_server(&self) -> Result<ServerConfig, IdentityError> {
         self.server(RELAYED_ALPN)
     }
 
-    /// The private key's bytes, to derive other secrets from.
+    /// Returns the private key's bytes, for deriving other secrets.
     pub(crate) fn key_bytes(&self) -> &[u8] {
         self.identity.key.secret_der()
     }
 
-    /// When this node's certificate ends, in seconds since 1970.
+    /// Returns when this node's certificate expires, in seconds since the Unix epoch.
     pub(crate) fn ends_at(&self) -> u64 {
         self.identity.chain.first().and_then(|leaf| proof::ends_at(leaf).ok()).unwrap_or_default()
     }
 
     fn client(&self, expected: &NodeId, alpn: &[u8]) -> Result<ClientConfig, IdentityError> {
-        let verifier = ThisNode {
+        let verifier = ExpectedNodeVerifier {
             expected: expected.clone(),
             roots: self.roots.clone(),
             algorithms: self.provider.signature_verification_algorithms,
@@ -129,12 +131,12 @@ fn unusable(error: Error) -> IdentityError {
     IdentityError::Tls(error.to_string())
 }
 
-/// So that the reason stands in the log of the one who refuses.
+/// Converts the error for rustls, preserving the reason for the rejecting node's log.
 fn refused(error: IdentityError) -> Error {
     Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(Refused(error)))))
 }
 
-/// rustls shows a foreign reason by its `Debug`.
+/// Makes `Debug` print the `Display` text, because rustls formats custom errors with `Debug`.
 #[derive(thiserror::Error)]
 #[error("{0}")]
 struct Refused(IdentityError);
@@ -145,26 +147,26 @@ impl std::fmt::Debug for Refused {
     }
 }
 
-/// The proven name of a finished handshake's peer, from the certificates that TLS has accepted.
+/// Returns the peer's node id from the certificates that a completed handshake has verified.
 pub(crate) fn proven(certificates: Option<&[CertificateDer<'_>]>) -> Result<NodeId, IdentityError> {
     proof::node_of(certificates.and_then(|chain| chain.first()).ok_or(IdentityError::Malformed)?)
 }
 
-/// Whether this chain would be accepted from a dialler now.
+/// Checks whether this chain would currently be accepted from a dialer.
 pub(crate) fn still_proves(tls: &Tls, chain: &[CertificateDer<'_>]) -> Result<(), IdentityError> {
     let (leaf, rest) = chain.split_first().ok_or(IdentityError::Malformed)?;
     tls.clients.verify_client_cert(leaf, rest, UnixTime::now()).map(drop).map_err(unusable)
 }
 
-/// Accepts one node only.
+/// A server certificate verifier that accepts only the expected node.
 #[derive(Debug)]
-struct ThisNode {
+struct ExpectedNodeVerifier {
     expected: NodeId,
     roots: Arc<RootCertStore>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for ThisNode {
+impl ServerCertVerifier for ExpectedNodeVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -211,13 +213,14 @@ impl ServerCertVerifier for ThisNode {
     }
 }
 
-/// Accepts any node of the mesh, and nobody whose certificate names none.
+/// A client certificate verifier that accepts any node of the mesh, but rejects certificates
+/// without a node id.
 #[derive(Debug)]
-struct AnyNode {
+struct AnyNodeVerifier {
     chain: Arc<dyn ClientCertVerifier>,
 }
 
-impl ClientCertVerifier for AnyNode {
+impl ClientCertVerifier for AnyNodeVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.chain.root_hint_subjects()
     }

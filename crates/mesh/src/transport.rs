@@ -1,5 +1,5 @@
-//! QUIC, set for a mesh: bounded windows, links that are noticed when they die, datagrams for
-//! gossip.
+//! QUIC configuration for the mesh: bounded flow control windows, dead link detection, and
+//! datagrams for gossip.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,29 +16,30 @@ use crate::options::Timings;
 use crate::proof::IdentityError;
 use crate::tls::Tls;
 
-/// Bytes that one channel may have on the way to a receiver that does not read. 1 MiB in 100 ms are
-/// 80 Mbit/s a shard.
+/// Receive window of one channel, in bytes. At a round-trip time of 100 ms, 1 MiB allows about 80
+/// Mbit/s per shard.
 pub const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
-/// The same over all channels of a link.
+/// Receive window across all channels of a link, in bytes.
 pub const LINK_WINDOW_BYTES: u32 = 32 * 1024 * 1024;
-/// Bytes that a link sends before they are acknowledged.
+/// Maximum number of unacknowledged bytes sent on a link.
 pub const LINK_SEND_BYTES: u64 = 16 * 1024 * 1024;
-/// Channels that a peer may have open to us. One more waits in its `open`, up to the deadline
-/// there.
+/// Maximum number of channels that a peer may have open to this node. A further `open` waits until
+/// it times out.
 pub const CHANNELS_PER_LINK: u32 = 1024;
-/// Largest datagram of the gossip, with its tag: below what QUIC can carry in the smallest packet
-/// it must always be able to send (1,200 bytes).
+/// Maximum size of a gossip datagram, including its tag. Fits in QUIC's minimum packet size of
+/// 1,200 bytes.
 pub(crate) const DATAGRAM_BYTES: usize = 1100;
-/// Waiting datagrams; the oldest are dropped for the newest.
+/// Size of the datagram buffers. When one is full, its oldest datagrams are dropped.
 const DATAGRAM_BUFFER_BYTES: usize = 256 * 1024;
-/// Connections that wait to be accepted; one more is refused.
+/// Maximum number of connections waiting to be accepted. Further connections are rejected.
 const INCOMING_MAX: usize = 256;
-/// Bytes of a connection id.
+/// Length of a connection id, in bytes.
 const CID_BYTES: usize = 8;
-/// Assumed before the first measurement: a lost first packet is repeated after three times this.
+/// Round-trip time assumed before the first measurement. A lost initial packet is retransmitted
+/// after three times this value.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
 
-/// Both directions of a link obey the shorter of the two idle timeouts.
+/// Builds the transport configuration. A link uses the shorter of its two ends' idle timeouts.
 pub(crate) fn transport(timings: &Timings) -> Arc<TransportConfig> {
     let mut config = TransportConfig::default();
     let idle = IdleTimeout::try_from(timings.link_idle).unwrap_or_else(|_| VarInt::MAX.into());
@@ -57,8 +58,9 @@ pub(crate) fn transport(timings: &Timings) -> Arc<TransportConfig> {
     Arc::new(config)
 }
 
-/// With a reset key that a node keeps over its restarts, so that a peer of its former start is told
-/// at once, and with its own randomness, so that a simulation repeats itself.
+/// Builds the endpoint configuration. The stateless reset key is stable across restarts, so that
+/// peers of the previous incarnation are reset immediately. Randomness is seeded, so that
+/// simulations are deterministic.
 pub(crate) fn endpoint(secret: &[u8; 32], incarnation: u64, seed: u64) -> EndpointConfig {
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
     let derive = |what: &[u8]| {
@@ -75,8 +77,9 @@ pub(crate) fn endpoint(secret: &[u8; 32], incarnation: u64, seed: u64) -> Endpoi
     config
 }
 
-/// Random connection ids. Unlike quinn's own, any may be one of ours: so that a packet to the
-/// node's former start, whose ids this one cannot know, is answered with a reset.
+/// Generates random connection ids. Unlike quinn's default generator, it treats every id as
+/// potentially valid, so that a packet for the node's previous incarnation, whose ids are unknown,
+/// triggers a stateless reset.
 struct Cids(StdRng);
 
 impl ConnectionIdGenerator for Cids {
@@ -93,7 +96,7 @@ impl ConnectionIdGenerator for Cids {
     }
 }
 
-/// A node's own secret, when none was given.
+/// Derives the node's secret from its private key, for use when none is configured.
 pub(crate) fn secret_of(tls: &Tls) -> [u8; 32] {
     let mut secret = [0; 32];
     let key = hmac::Key::new(hmac::HMAC_SHA256, b"hearth mesh node secret");
@@ -101,10 +104,10 @@ pub(crate) fn secret_of(tls: &Tls) -> [u8; 32] {
     secret
 }
 
-/// To be dialled.
+/// Builds the server configuration.
 pub(crate) fn server(tls: &Tls, timings: &Timings) -> Result<ServerConfig, IdentityError> {
     let mut config = ServerConfig::with_crypto(Arc::new(tls.quic_server()?));
-    // Nodes do not wander: a packet from elsewhere is not theirs.
+    // Disable connection migration, since a running node never changes its address.
     config.transport_config(transport(timings)).max_incoming(INCOMING_MAX).migration(false);
     Ok(config)
 }

@@ -1,23 +1,24 @@
-//! The wall clock, held against those of the other nodes.
+//! A wall clock that is checked against the clocks of the other nodes.
 //!
-//! Times of messages are for people, and never fall within a conversation: one message stamped by a
-//! clock that stands a day ahead would give every later one the same future time. So a node whose
-//! clock differs from the others' by more than [`TOLERANCE`] stamps by theirs. The lower median of
-//! all clocks, its own included, counts: one that is wrong or lies moves it nowhere, and of two that
-//! differ the earlier is taken.
+//! Message timestamps are informational, and never decrease within a conversation. A single message
+//! stamped by a clock that is a day ahead would therefore give all later messages the same future
+//! time. To prevent this, a node whose clock differs from the others' by more than [`TOLERANCE`]
+//! uses their time. The reference is the lower median of all clocks, including the local one, so
+//! one wrong or malicious clock cannot move it. If there are only two clocks, the earlier one wins.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tasks::clock;
 use tokio::time::Instant;
 
-/// Clocks that differ by no more than this are left alone, in milliseconds.
+/// Maximum clock skew that is left uncorrected, in milliseconds.
 const TOLERANCE: i64 = 60_000;
-/// A wall clock that moved so much against the monotonic one between two looks has leapt, in
-/// milliseconds.
+/// A drift of the wall clock against the monotonic clock of more than this between two samples
+/// counts as a jump, in milliseconds.
 const LEAP: i64 = 2_000;
 
-/// What time it is, as far as the nodes agree. Cheap to clone.
+/// The wall clock, corrected against the peers' clocks. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct WallClock {
     state: Arc<Mutex<State>>,
@@ -25,24 +26,25 @@ pub struct WallClock {
 
 #[derive(Debug)]
 struct State {
-    /// What this machine's clock showed, and when, at the last look.
-    looked: (u64, Instant),
-    /// Added to this machine's clock, milliseconds.
+    /// The last sample: this machine's wall clock and the monotonic time at which it was read.
+    last_sample: (u64, Instant),
+    /// Offset added to this machine's clock, in milliseconds.
     correction: i64,
 }
 
 impl WallClock {
     pub(crate) fn new() -> Self {
-        let state = State { looked: (clock::unix_ms(), Instant::now()), correction: 0 };
+        let state = State { last_sample: (clock::unix_ms(), Instant::now()), correction: 0 };
         Self { state: Arc::new(Mutex::new(state)) }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
-    /// Milliseconds since 1970. A leap of this machine's clock does not show here: first it is held
-    /// against the others. (A fail point of the simulator's mutants leaves that out.)
+    /// Returns the milliseconds since the Unix epoch. A jump of this machine's clock is ignored
+    /// until it has been checked against the peers. The fail point lets a simulator mutant skip all
+    /// correction.
     #[must_use]
     pub fn unix_ms(&self) -> u64 {
         fail::fail_point!("own-clock-is-enough", |_| clock::unix_ms());
@@ -53,12 +55,13 @@ impl WallClock {
         now.saturating_add_signed(state.correction)
     }
 
-    /// Looks at this machine's clock, and returns by how much it has leapt.
-    pub(crate) fn look(&self) -> i64 {
+    /// Samples this machine's clock and returns how far it has jumped, in milliseconds.
+    pub(crate) fn sample(&self) -> i64 {
         let mut state = self.lock();
         let leapt = signed_difference(clock::unix_ms(), state.expected());
-        state.looked = (clock::unix_ms(), Instant::now());
-        // Until the others are heard, what was right stays right.
+        state.last_sample = (clock::unix_ms(), Instant::now());
+        // The caller applies a jump to the peers' offsets, which keeps the time correct until their
+        // next reports.
         let is_leap = leapt.abs() > LEAP;
         if is_leap { leapt } else { 0 }
     }
@@ -69,14 +72,14 @@ impl WallClock {
 }
 
 impl State {
-    /// What the clock shows now unless it has leapt.
+    /// Returns the expected wall clock time, assuming that there was no jump since the last sample.
     fn expected(&self) -> u64 {
-        let (wall, at) = self.looked;
+        let (wall, at) = self.last_sample;
         wall.saturating_add(u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 }
 
-/// `a` minus `b`.
+/// Returns `a - b`, saturating at the bounds of `i64`.
 pub(crate) fn signed_difference(a: u64, b: u64) -> i64 {
     i64::try_from(i128::from(a) - i128::from(b)).unwrap_or(if a > b { i64::MAX } else { i64::MIN })
 }
@@ -98,13 +101,13 @@ mod tests {
     }
 
     #[test]
-    fn a_leap_does_not_show_before_it_was_looked_at() {
+    fn a_clock_jump_is_ignored_until_the_next_sample() {
         let wall = WallClock::new();
-        // As if the clock had leapt by a day since.
-        wall.lock().looked.0 -= DAY as u64;
+        // Simulate a jump of one day since the last sample.
+        wall.lock().last_sample.0 -= DAY as u64;
         assert!(clock::unix_ms() - wall.unix_ms() > DAY as u64 - 1_000);
-        assert!(wall.look().abs_diff(DAY) < 1_000);
-        assert_eq!(wall.look(), 0);
+        assert!(wall.sample().abs_diff(DAY) < 1_000);
+        assert_eq!(wall.sample(), 0);
         assert!(clock::unix_ms() - wall.unix_ms() < 1_000);
     }
 }

@@ -1,5 +1,5 @@
-//! Mesh nodes over real QUIC on loopback: channels, links that break, membership, and detours
-//! around a cut.
+//! Tests mesh nodes over real QUIC on the loopback interface: channels, link failures, membership
+//! and relaying.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,31 +1,32 @@
-//! Real sockets with planned cuts, delays and losses: `hearth up` runs on them.
+//! Real sockets with injected partitions, delays and packet loss. `hearth up` uses them.
 //!
-//! Without delays the mesh keeps the OS socket and its offloads, and a cut drops what is received.
-//! With delays every datagram to another region waits in the sender's queue, in order for each pair
-//! of regions; the queue is bounded, and a full one drops as a router does. TCP is left alone:
-//! users are beside their edge.
+//! Without delays, the mesh keeps the OS socket and its offloads, and a partition drops datagrams
+//! on receipt. With delays, every datagram to another region waits in a queue at the sender, which
+//! preserves the order for each pair of regions. The queue is bounded and drops datagrams when
+//! full, as a router does. TCP is not affected, because users are close to their edge.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use parking_lot::Mutex;
 use tokio::io::ReadBuf;
 use tokio::net::UdpSocket;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::conditions::{Conditions, Fate, Gate};
+use crate::conditions::{Conditions, Delivery, Gate};
 use crate::os::{OsNet, udp_socket};
 use crate::{Listener, Net, Stream, Udp, VirtualUdp};
 
-/// Datagrams that wait to leave one socket; more are dropped. 16 Ki of 1,200 bytes in 100 ms are
-/// 1.5 Gbit/s.
+/// Maximum number of delayed datagrams per socket. Further datagrams are dropped. 16 Ki datagrams
+/// of 1,200 bytes per 100 ms amount to 1.5 Gbit/s.
 const IN_FLIGHT_MAX: usize = 16 * 1024;
 
-/// The sockets of the nodes of one region.
+/// A [`Net`] for the nodes of one region that applies the shared [`Conditions`].
 #[derive(Clone, Debug)]
 pub struct ConditionedNet {
     conditions: Conditions,
@@ -34,8 +35,8 @@ pub struct ConditionedNet {
 }
 
 impl ConditionedNet {
-    /// For nodes of `region`. With `delays` they obey the delays of the table, too; otherwise only
-    /// cuts and losses.
+    /// Creates the network for the nodes of `region`. Partitions and packet loss always apply. The
+    /// configured delays apply only if `delays` is set.
     #[must_use]
     pub fn new(conditions: Conditions, region: u16, delays: bool) -> Self {
         Self { conditions, region, delays }
@@ -66,7 +67,7 @@ impl Net for ConditionedNet {
     }
 }
 
-/// A socket whose datagrams to other regions are delayed. Its one task ends with it.
+/// A socket that delays datagrams to other regions. Dropping it aborts its sender task.
 #[derive(Debug)]
 struct DelayedUdp {
     socket: Arc<UdpSocket>,
@@ -77,30 +78,31 @@ struct DelayedUdp {
 
 #[derive(Debug, Default)]
 struct Queue {
-    parcels: Mutex<Parcels>,
-    /// Notified when a datagram is due before all others.
+    pending: Mutex<DelayHeap>,
+    /// Notified when a new datagram is due earlier than all queued ones.
     sooner: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Parcels {
-    heap: BinaryHeap<Reverse<Parcel>>,
-    /// When the last datagram to each region is due. A later one is never due before it.
+struct DelayHeap {
+    heap: BinaryHeap<Reverse<DelayedDatagram>>,
+    /// Due time of the last datagram queued for each region. A later datagram is never due earlier.
     last_due: HashMap<u16, Instant>,
     sent: u64,
 }
 
-/// Ordered by due time, then by send time.
+/// A queued datagram. Ordered by due time, then by send order.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Parcel {
+struct DelayedDatagram {
     due: Instant,
     n: u64,
     to: SocketAddr,
     datagram: Box<[u8]>,
 }
 
-impl Parcels {
-    /// Adds a datagram, unless full. Returns whether it is the first one due.
+impl DelayHeap {
+    /// Queues a datagram unless the queue is full. Returns whether the datagram is the next one
+    /// due.
     fn push(&mut self, region: u16, due: Instant, to: SocketAddr, datagram: &[u8]) -> bool {
         if self.heap.len() >= IN_FLIGHT_MAX {
             return false;
@@ -109,22 +111,27 @@ impl Parcels {
         *last = due.max(*last);
         let due = *last;
         self.sent += 1;
-        let first = self.heap.peek().is_none_or(|Reverse(parcel)| due < parcel.due);
-        self.heap.push(Reverse(Parcel { due, n: self.sent, to, datagram: datagram.into() }));
+        let first = self.heap.peek().is_none_or(|Reverse(delayed)| due < delayed.due);
+        self.heap.push(Reverse(DelayedDatagram {
+            due,
+            n: self.sent,
+            to,
+            datagram: datagram.into(),
+        }));
         first
     }
 
-    fn pop_due(&mut self, now: Instant) -> Option<Parcel> {
+    fn pop_due(&mut self, now: Instant) -> Option<DelayedDatagram> {
         if self.heap.peek()?.0.due > now {
             return None;
         }
-        self.heap.pop().map(|Reverse(parcel)| parcel)
+        self.heap.pop().map(|Reverse(delayed)| delayed)
     }
 }
 
 impl Queue {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Parcels> {
-        self.parcels.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, DelayHeap> {
+        self.pending.lock()
     }
 }
 
@@ -137,10 +144,10 @@ impl DelayedUdp {
     }
 }
 
-/// Delivers due datagrams in order.
+/// Sends the queued datagrams in order as they become due.
 async fn carry(socket: Arc<UdpSocket>, queue: Arc<Queue>) {
     loop {
-        let next = queue.lock().heap.peek().map(|Reverse(parcel)| parcel.due);
+        let next = queue.lock().heap.peek().map(|Reverse(delayed)| delayed.due);
         match next {
             None => queue.sooner.notified().await,
             Some(due) => tokio::select! {
@@ -150,10 +157,10 @@ async fn carry(socket: Arc<UdpSocket>, queue: Arc<Queue>) {
         }
         let now = Instant::now();
         loop {
-            let parcel = queue.lock().pop_due(now);
-            let Some(parcel) = parcel else { break };
-            // A failed send is a lost datagram.
-            let _ = socket.send_to(&parcel.datagram, parcel.to).await;
+            let delayed = queue.lock().pop_due(now);
+            let Some(delayed) = delayed else { break };
+            // A failed send counts as packet loss.
+            let _ = socket.send_to(&delayed.datagram, delayed.to).await;
         }
     }
 }
@@ -161,10 +168,11 @@ async fn carry(socket: Arc<UdpSocket>, queue: Arc<Queue>) {
 impl VirtualUdp for DelayedUdp {
     fn send(&self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
         let conditions = self.gate.conditions();
-        match conditions.fate(self.gate.region(), to) {
-            Fate::Lost => {}
-            Fate::Arrives(delay) => {
-                // Inside the region at once; when the socket is not ready, as soon as it is.
+        match conditions.delivery(self.gate.region(), to) {
+            Delivery::Lost => {}
+            Delivery::Arrives(delay) => {
+                // Without a delay, send immediately. If the socket is not ready, queue the datagram
+                // until it is.
                 let direct = delay.is_zero() && self.socket.try_send_to(datagram, to).is_ok();
                 if !direct {
                     let region = conditions.region_of(to).unwrap_or(self.gate.region());
@@ -185,12 +193,13 @@ impl VirtualUdp for DelayedUdp {
         loop {
             let mut read = ReadBuf::new(buf);
             match std::task::ready!(self.socket.poll_recv_from(cx, &mut read)) {
-                // The sender drew the losses; a cut also drops datagrams in flight.
+                // The sender has already applied packet loss, but a partition also drops datagrams
+                // in flight.
                 Ok(from) if !self.gate.is_cut(from) => {
                     return Poll::Ready(Ok((read.filled().len(), from)));
                 }
                 Ok(_) => {}
-                // A closed port at the other end says nothing about this socket.
+                // A closed port at the peer is not an error of this socket.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {}
                 Err(error) => return Poll::Ready(Err(error)),
             }
@@ -228,18 +237,18 @@ mod tests {
         let mut buf = [0; 2048];
         let next = poll_fn(|cx| socket.poll_recv(cx, &mut buf));
         let (len, _) =
-            tokio::time::timeout(Duration::from_secs(10), next).await.expect("in time").unwrap();
+            tokio::time::timeout(Duration::from_secs(10), next).await.expect("no timeout").unwrap();
         buf[..len].to_vec()
     }
 
     #[tokio::test]
     async fn datagrams_to_another_region_arrive_late_and_in_order_even_when_the_delay_shrinks() {
-        let weather = Conditions::new(1);
-        let ((near, _), (far, to)) = (socket(&weather, 1), socket(&weather, 2));
+        let conditions = Conditions::new(1);
+        let ((near, _), (far, to)) = (socket(&conditions, 1), socket(&conditions, 2));
         let start = Instant::now();
-        weather.set_delay(1, 2, Duration::from_millis(80));
+        conditions.set_delay(1, 2, Duration::from_millis(80));
         near.send(to, b"first").unwrap();
-        weather.set_delay(1, 2, Duration::from_millis(1));
+        conditions.set_delay(1, 2, Duration::from_millis(1));
         near.send(to, b"second").unwrap();
         assert_eq!(recv(&*far).await, b"first");
         assert!(start.elapsed() >= Duration::from_millis(80));
@@ -247,39 +256,39 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_cut_also_takes_what_is_under_way() {
-        let weather = Conditions::new(1);
-        let (far, to) = socket(&weather, 2);
+    async fn a_partition_also_drops_datagrams_in_flight() {
+        let conditions = Conditions::new(1);
+        let (far, to) = socket(&conditions, 2);
         let near = udp_socket("127.0.0.1:0".parse().unwrap()).unwrap();
-        let gate = weather.place(near.local_addr().unwrap(), 1);
+        let gate = conditions.place(near.local_addr().unwrap(), 1);
         let near = DelayedUdp::start(near, gate).unwrap();
-        weather.set_delay(1, 2, Duration::from_millis(20));
+        conditions.set_delay(1, 2, Duration::from_millis(20));
         near.send(to, b"under way").unwrap();
-        weather.cut(1, 2);
+        conditions.cut(1, 2);
         near.send(to, b"cut").unwrap();
         let arrived = async {
             while !near.queue.lock().heap.is_empty() {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(10), arrived).await.expect("in time");
+        tokio::time::timeout(Duration::from_secs(10), arrived).await.expect("no timeout");
         let nothing = poll_fn(|cx| far.poll_recv(cx, &mut [0; 64]));
         assert!(tokio::time::timeout(Duration::from_millis(100), nothing).await.is_err());
-        weather.heal(1, 2);
+        conditions.heal(1, 2);
         near.send(to, b"healed").unwrap();
         assert_eq!(recv(&*far).await, b"healed");
     }
 
     #[test]
-    fn a_full_queue_drops_the_newest() {
-        let mut parcels = Parcels::default();
+    fn a_full_queue_drops_the_newest_datagram() {
+        let mut pending = DelayHeap::default();
         let (now, to) = (Instant::now(), SocketAddr::from(([127, 0, 0, 1], 9)));
         for _ in 0..IN_FLIGHT_MAX + 10 {
-            parcels.push(2, now, to, b"x");
+            pending.push(2, now, to, b"x");
         }
         let mut taken = Vec::new();
-        while let Some(parcel) = parcels.pop_due(now) {
-            taken.push(parcel.n);
+        while let Some(delayed) = pending.pop_due(now) {
+            taken.push(delayed.n);
         }
         assert_eq!(taken, (1..=IN_FLIGHT_MAX as u64).collect::<Vec<_>>());
     }

@@ -1,57 +1,57 @@
-//! The conditions between regions: which pairs are cut, how long a datagram travels, how many are
-//! lost.
+//! Network conditions between regions: partitions ("cuts"), one-way delays and packet loss.
 //!
-//! One table for all nodes of a process, shared and changed while they run. Regions are named by
-//! their numbers.
+//! All nodes of a process share one table, which can be changed while they run. Regions are
+//! identified by number.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, RwLock};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// The fate of one datagram.
+/// The delivery outcome of one datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
-    /// It arrives after this time.
+pub enum Delivery {
+    /// The datagram arrives after this delay.
     Arrives(Duration),
-    /// It is lost.
+    /// The datagram is dropped.
     Lost,
 }
 
-/// The shared table. Cheap to clone; all clones are one.
+/// The shared table of conditions. Clones are cheap and refer to the same table.
 #[derive(Clone)]
 pub struct Conditions {
     shared: Arc<Shared>,
 }
 
 struct Shared {
-    /// Nothing is cut or lossy, so a received datagram need not be looked up.
+    /// True if no link is cut or lossy, so that received datagrams need no lookup.
     clear: AtomicBool,
     table: RwLock<Table>,
-    dice: Mutex<StdRng>,
+    rng: Mutex<StdRng>,
 }
 
 #[derive(Default)]
 struct Table {
-    /// The region of each address, and under which registration: a stale one must not remove its
-    /// successor.
+    /// Region and registration number of each address. The number keeps a stale registration from
+    /// removing its successor.
     places: HashMap<SocketAddr, (u16, u64)>,
     registrations: u64,
     links: HashMap<(u16, u16), Link>,
 }
 
-/// Between two regions, the same both ways.
+/// The conditions between two regions. They are the same in both directions.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Link {
-    /// Cut: nothing arrives.
+    /// Whether the link is cut, so that no datagram arrives.
     pub cut: bool,
-    /// One way. Obeyed only by a [`crate::ConditionedNet`] with delays.
+    /// One-way delay. Applied only by a [`crate::ConditionedNet`] with delays enabled.
     pub delay: Duration,
-    /// Share of datagrams lost, 0..=1, each drawn independently.
+    /// Probability that a datagram is lost, in 0..=1. Losses are independent.
     pub loss: f64,
 }
 
@@ -60,85 +60,85 @@ fn pair(a: u16, b: u16) -> (u16, u16) {
 }
 
 impl Conditions {
-    /// Nothing cut, delayed or lost. Losses are drawn from `seed`.
+    /// Creates a table without cuts, delays or loss. `seed` seeds the random packet loss.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self {
             shared: Arc::new(Shared {
                 clear: AtomicBool::new(true),
                 table: RwLock::default(),
-                dice: Mutex::new(StdRng::seed_from_u64(seed)),
+                rng: Mutex::new(StdRng::seed_from_u64(seed)),
             }),
         }
     }
 
-    /// Lets nothing through between `a` and `b`, until [`Conditions::heal`].
+    /// Drops all datagrams between `a` and `b` until [`Conditions::heal`] is called.
     pub fn cut(&self, a: u16, b: u16) {
         self.change(a, b, |link| link.cut = true);
     }
 
-    /// Ends a cut. Delay and loss stay as they were.
+    /// Ends a cut. Delay and loss remain unchanged.
     pub fn heal(&self, a: u16, b: u16) {
         self.change(a, b, |link| link.cut = false);
     }
 
-    /// Sets the one-way delay between `a` and `b`, from the next datagram on.
+    /// Sets the one-way delay between `a` and `b` for subsequent datagrams.
     pub fn set_delay(&self, a: u16, b: u16, delay: Duration) {
         self.change(a, b, |link| link.delay = delay);
     }
 
-    /// Sets the share of datagrams lost between `a` and `b`, clamped to 0..=1.
+    /// Sets the loss probability between `a` and `b`, clamped to 0..=1.
     pub fn set_loss(&self, a: u16, b: u16, loss: f64) {
         self.change(a, b, |link| link.loss = loss.clamp(0.0, 1.0));
     }
 
-    /// The conditions between `a` and `b`.
+    /// Returns the conditions between `a` and `b`.
     #[must_use]
     pub fn link(&self, a: u16, b: u16) -> Link {
         self.read(|table| table.links.get(&pair(a, b)).copied().unwrap_or_default())
     }
 
-    /// The region of an address that [`Conditions::place`] has registered.
+    /// Returns the region of an address registered with [`Conditions::place`].
     #[must_use]
     pub fn region_of(&self, addr: SocketAddr) -> Option<u16> {
         self.read(|table| table.places.get(&addr).map(|(region, _)| *region))
     }
 
-    /// Registers `addr` in `region` for as long as the returned gate lives.
+    /// Registers `addr` in `region` until the returned [`Gate`] is dropped.
     #[must_use]
     pub fn place(&self, addr: SocketAddr, region: u16) -> Gate {
-        let mut table = self.shared.table.write().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.shared.table.write();
         table.registrations += 1;
         let registration = table.registrations;
         table.places.insert(addr, (region, registration));
         Gate { conditions: self.clone(), addr, region, registration }
     }
 
-    /// Decides the fate of one datagram from `region` to an address. Inside a region, and to an
-    /// unregistered address, it arrives at once.
+    /// Decides whether and when a datagram from `region` reaches `other`. Within a region, and to
+    /// an unregistered address, datagrams arrive immediately.
     #[must_use]
-    pub fn fate(&self, region: u16, other: SocketAddr) -> Fate {
+    pub fn delivery(&self, region: u16, other: SocketAddr) -> Delivery {
         let link = self.read(|table| {
             let (other, _) = *table.places.get(&other)?;
             table.links.get(&pair(region, other)).copied()
         });
-        let Some(link) = link else { return Fate::Arrives(Duration::ZERO) };
+        let Some(link) = link else { return Delivery::Arrives(Duration::ZERO) };
         if link.cut || (link.loss > 0.0 && self.draw() < link.loss) {
-            return Fate::Lost;
+            return Delivery::Lost;
         }
-        Fate::Arrives(link.delay)
+        Delivery::Arrives(link.delay)
     }
 
     fn draw(&self) -> f64 {
-        self.shared.dice.lock().unwrap_or_else(PoisonError::into_inner).random()
+        self.shared.rng.lock().random()
     }
 
     fn read<T>(&self, look: impl FnOnce(&Table) -> T) -> T {
-        look(&self.shared.table.read().unwrap_or_else(PoisonError::into_inner))
+        look(&self.shared.table.read())
     }
 
     fn change(&self, a: u16, b: u16, change: impl FnOnce(&mut Link)) {
-        let mut table = self.shared.table.write().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.shared.table.write();
         change(table.links.entry(pair(a, b)).or_default());
         let clear = table.links.values().all(|link| !link.cut && link.loss == 0.0);
         self.shared.clear.store(clear, Ordering::Release);
@@ -153,7 +153,8 @@ impl std::fmt::Debug for Conditions {
     }
 }
 
-/// A socket's entry in the table, removed when dropped.
+/// A socket's registration in the table, which also filters incoming datagrams. Dropping it removes
+/// the registration.
 #[derive(Debug)]
 pub struct Gate {
     conditions: Conditions,
@@ -163,14 +164,16 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// Whether a datagram from there may be received here. It draws the loss, so ask once for each.
+    /// Returns whether a datagram from `from` should be delivered. This samples the packet loss, so
+    /// call it once per datagram.
     #[must_use]
     pub fn passes(&self, from: SocketAddr) -> bool {
         self.conditions.shared.clear.load(Ordering::Acquire)
-            || self.conditions.fate(self.region, from) != Fate::Lost
+            || self.conditions.delivery(self.region, from) != Delivery::Lost
     }
 
-    /// Whether the pair is cut, for datagrams whose losses were drawn when they were sent.
+    /// Returns whether the link to the region of `from` is cut. Use this for datagrams whose loss
+    /// was already sampled by the sender.
     #[must_use]
     pub fn is_cut(&self, from: SocketAddr) -> bool {
         if self.conditions.shared.clear.load(Ordering::Acquire) {
@@ -194,8 +197,7 @@ impl Gate {
 
 impl Drop for Gate {
     fn drop(&mut self) {
-        let mut table =
-            self.conditions.shared.table.write().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.conditions.shared.table.write();
         if table
             .places
             .get(&self.addr)
@@ -215,32 +217,32 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_holds_both_ways_until_it_heals_and_keeps_the_delay() {
-        let weather = Conditions::new(1);
-        let (one, two) = (weather.place(addr(1), 1), weather.place(addr(2), 2));
-        weather.set_delay(2, 1, Duration::from_millis(40));
-        weather.cut(1, 2);
+    fn a_cut_applies_in_both_directions_until_healed_and_keeps_the_delay() {
+        let conditions = Conditions::new(1);
+        let (one, two) = (conditions.place(addr(1), 1), conditions.place(addr(2), 2));
+        conditions.set_delay(2, 1, Duration::from_millis(40));
+        conditions.cut(1, 2);
         assert!(!one.passes(addr(2)) && !two.passes(addr(1)) && one.is_cut(addr(2)));
-        assert_eq!(weather.fate(1, addr(2)), Fate::Lost);
-        weather.heal(2, 1);
+        assert_eq!(conditions.delivery(1, addr(2)), Delivery::Lost);
+        conditions.heal(2, 1);
         assert!(one.passes(addr(2)) && two.passes(addr(1)) && !one.is_cut(addr(2)));
-        assert_eq!(weather.fate(1, addr(2)), Fate::Arrives(Duration::from_millis(40)));
+        assert_eq!(conditions.delivery(1, addr(2)), Delivery::Arrives(Duration::from_millis(40)));
     }
 
     #[test]
-    fn inside_a_region_and_from_strangers_all_passes() {
-        let weather = Conditions::new(1);
-        let (one, _same) = (weather.place(addr(1), 1), weather.place(addr(2), 1));
-        weather.cut(1, 2);
+    fn datagrams_within_a_region_and_from_unregistered_addresses_pass() {
+        let conditions = Conditions::new(1);
+        let (one, _same) = (conditions.place(addr(1), 1), conditions.place(addr(2), 1));
+        conditions.cut(1, 2);
         assert!(one.passes(addr(2)) && one.passes(addr(99)));
     }
 
     #[test]
-    fn losses_follow_the_seed() {
+    fn the_seed_determines_packet_loss() {
         let drawn = |seed| {
-            let weather = Conditions::new(seed);
-            let (one, _two) = (weather.place(addr(1), 1), weather.place(addr(2), 2));
-            weather.set_loss(1, 2, 0.3);
+            let conditions = Conditions::new(seed);
+            let (one, _two) = (conditions.place(addr(1), 1), conditions.place(addr(2), 2));
+            conditions.set_loss(1, 2, 0.3);
             (0..1000).map(|_| one.passes(addr(2))).collect::<Vec<_>>()
         };
         assert_eq!(drawn(7), drawn(7));
@@ -250,11 +252,11 @@ mod tests {
     }
 
     #[test]
-    fn a_late_drop_of_an_old_socket_does_not_forget_the_new_one_on_its_port() {
-        let weather = Conditions::new(1);
-        let old = weather.place(addr(1), 1);
-        let _new = weather.place(addr(1), 2);
+    fn dropping_an_old_socket_keeps_the_new_registration_of_its_port() {
+        let conditions = Conditions::new(1);
+        let old = conditions.place(addr(1), 1);
+        let _new = conditions.place(addr(1), 2);
         drop(old);
-        assert_eq!(weather.region_of(addr(1)), Some(2));
+        assert_eq!(conditions.region_of(addr(1)), Some(2));
     }
 }

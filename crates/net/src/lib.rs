@@ -1,18 +1,18 @@
-//! The only place that opens sockets: UDP for the mesh, TCP for the edges, and the lookup of names.
+//! The only crate that opens sockets: UDP for the mesh, TCP for the edges, and name resolution.
 //!
-//! Everything above asks a [`Net`] for its sockets, so the same node runs on real ones ([`OsNet`]),
-//! on real ones with planned conditions ([`ConditionedNet`]: `hearth up` with its delays and cuts),
-//! and on a simulator's. The seam lies *below* QUIC: quinn, rustls and the gossip are the real ones
-//! everywhere.
+//! Higher layers get their sockets from a [`Net`]. The same node can therefore run on real sockets
+//! ([`OsNet`]), on real sockets with injected faults ([`ConditionedNet`], used by `hearth up` for
+//! delays and partitions), or on simulated ones. The abstraction lies *below* QUIC, so quinn,
+//! rustls and the gossip protocol are the real implementations in every case.
 //!
-//! | module | what |
+//! | module | contents |
 //! |---|---|
-//! | [`tcp`] | [`Stream`] and [`Listener`]: a plain TCP socket costs no box and no call through a table |
+//! | [`tcp`] | [`Stream`] and [`Listener`]; a plain TCP socket needs no boxing or dynamic dispatch |
 //! | [`udp`] | [`Udp`]: an OS socket that the mesh may drive with segmentation offload, or a [`VirtualUdp`] |
-//! | [`conditions`] | cuts, delays and losses between regions, changed while the nodes run |
-//! | [`conditioned`] | a [`Net`] that obeys them |
+//! | [`conditions`] | partitions, delays and packet loss between regions, adjustable at run time |
+//! | [`conditioned`] | a [`Net`] that applies those conditions |
 //!
-//! It never knows quinn's types, and holds no rule about who may talk to whom.
+//! This crate does not depend on quinn's types and contains no access control.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 #![allow(
@@ -40,33 +40,35 @@ pub use os::OsNet;
 pub use tcp::{Listener, Stream};
 pub use udp::{Udp, VirtualUdp};
 
-/// Where a node gets its sockets.
+/// The source of a node's sockets.
 ///
-/// Call it inside a tokio runtime, which drives the sockets.
+/// The methods must be called inside a tokio runtime, which drives the sockets.
 #[async_trait::async_trait]
 pub trait Net: Send + Sync + 'static {
-    /// A bound UDP socket for the mesh. Port 0 takes a free one.
+    /// Binds a UDP socket for the mesh. Port 0 selects a free port.
     ///
     /// # Errors
-    /// As the OS says: address in use, not ours, no permission.
+    /// Returns the OS error, for example if the address is in use or not local, or permission is
+    /// denied.
     fn udp(&self, bind: SocketAddr) -> io::Result<Udp>;
 
-    /// A listening TCP socket. Port 0 takes a free one.
+    /// Binds a listening TCP socket. Port 0 selects a free port.
     ///
     /// # Errors
-    /// As the OS says.
+    /// Returns the OS error.
     async fn listen(&self, bind: SocketAddr) -> io::Result<Listener>;
 
-    /// A TCP connection. Cancel safe: dropping the future drops the attempt. There is no deadline
-    /// here.
+    /// Opens a TCP connection, without a timeout of its own. Cancel safe: dropping the future
+    /// aborts the attempt.
     ///
     /// # Errors
-    /// As the OS says: refused, unreachable, timed out.
+    /// Returns the OS error, for example connection refused, host unreachable or timed out.
     async fn connect(&self, to: SocketAddr) -> io::Result<Stream>;
 
-    /// The addresses of a host name, in the resolver's order; never empty.
+    /// Resolves a host name. The addresses are in the resolver's order, and the list is never
+    /// empty.
     ///
     /// # Errors
-    /// When the name has none or the resolver fails.
+    /// Fails if the name has no address or the resolver fails.
     async fn lookup(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>>;
 }

@@ -8,13 +8,13 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, Sleep};
 
-use crate::conditions::{Conditions, Fate, Gate};
+use crate::conditions::{Conditions, Delivery, Gate};
 use crate::{Listener, Net, Stream, Udp, VirtualUdp};
 
 /// The minimum latency. Without it, two nodes that keep answering each other would stop the clock.
@@ -78,7 +78,7 @@ struct Inbox {
 }
 
 fn inboxes() -> MutexGuard<'static, BTreeMap<SocketAddr, Inbox>> {
-    INBOXES.lock().unwrap_or_else(PoisonError::into_inner)
+    INBOXES.lock()
 }
 
 #[derive(Debug)]
@@ -89,7 +89,7 @@ struct Socket {
 
 impl VirtualUdp for Socket {
     fn send(&self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
-        if let Fate::Arrives(delay) = self.gate.conditions().fate(self.gate.region(), to)
+        if let Delivery::Arrives(delay) = self.gate.conditions().delivery(self.gate.region(), to)
             && let Some(inbox) = inboxes().get_mut(&to)
         {
             inbox.count += 1;

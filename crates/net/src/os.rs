@@ -1,19 +1,20 @@
-//! The real sockets.
+//! Sockets of the operating system.
 
 use std::io;
 use std::net::SocketAddr;
 
 use crate::{Listener, Net, Stream, Udp};
 
-/// Connections that the kernel holds until we accept them. A reconnect storm fills it; beyond it
-/// the kernel drops the SYN, and the client retries a second later.
+/// Length of the kernel's accept queue. When a reconnect storm fills it, the kernel drops further
+/// SYNs and the clients retry a second later.
 const BACKLOG: u32 = 4096;
 
-/// Bytes asked for the UDP buffers; the kernel cuts it to its own maximum. The usual default
-/// overflows when a peer sends one window in a burst.
+/// Requested size of the UDP buffers in bytes. The kernel caps it at its own maximum. The usual
+/// default overflows when a peer sends a whole window in a burst.
 const UDP_BUFFER_BYTES: usize = 4 * 1024 * 1024;
 
-/// The operating system's sockets. TCP has `TCP_NODELAY` set: every frame is written whole.
+/// The operating system's sockets. TCP streams have `TCP_NODELAY` set, because every frame is
+/// written in one piece.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsNet;
 
@@ -28,7 +29,8 @@ impl Net for OsNet {
             SocketAddr::V4(_) => tokio::net::TcpSocket::new_v4()?,
             SocketAddr::V6(_) => tokio::net::TcpSocket::new_v6()?,
         };
-        // A node restarted on its port need not wait for the connections of its former process.
+        // Lets a restarted node bind its port while connections of the previous process still
+        // linger.
         socket.set_reuseaddr(true)?;
         socket.bind(bind)?;
         Ok(Listener::from(socket.listen(BACKLOG)?))
@@ -43,13 +45,16 @@ impl Net for OsNet {
     async fn lookup(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         let found: Vec<_> = tokio::net::lookup_host((host, port)).await?.collect();
         if found.is_empty() {
-            return Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
+            return Err(io::Error::new(
+                io::ErrorKind::NotFound,
+                "the host name resolved to no address",
+            ));
         }
         Ok(found)
     }
 }
 
-/// A bound, non-blocking UDP socket with large buffers.
+/// Binds a non-blocking UDP socket with large buffers.
 pub(crate) fn udp_socket(bind: SocketAddr) -> io::Result<std::net::UdpSocket> {
     let socket = std::net::UdpSocket::bind(bind)?;
     socket.set_nonblocking(true)?;
@@ -59,7 +64,7 @@ pub(crate) fn udp_socket(bind: SocketAddr) -> io::Result<std::net::UdpSocket> {
         ("send", tuned.set_send_buffer_size(UDP_BUFFER_BYTES)),
     ] {
         if let Err(error) = result {
-            tracing::debug!(%error, side, "udp buffer stays at its default");
+            tracing::debug!(%error, side, "failed to resize the udp buffer, keeping the default");
         }
     }
     Ok(socket)

@@ -9,16 +9,17 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
-/// A peer that acknowledges nothing of what it was sent for so long is gone.
+/// The connection is closed when sent data stays unacknowledged for this long (`TCP_USER_TIMEOUT`).
 #[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(40);
 
-/// A byte stream that is no plain TCP socket: of a virtual network, or TLS over another one.
+/// A byte stream other than a plain TCP socket: a stream of a virtual network, or TLS over another
+/// stream.
 pub trait Io: AsyncRead + AsyncWrite + Send + Sync + Unpin + 'static {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin + 'static> Io for T {}
 
-/// A connected byte stream. The usual one is a plain TCP socket without a box around it.
+/// A connected byte stream. The common case, a plain TCP socket, is not boxed.
 pub struct Stream(Inner);
 
 enum Inner {
@@ -27,13 +28,13 @@ enum Inner {
 }
 
 impl Stream {
-    /// Around any other stream.
+    /// Wraps a stream that is not a plain TCP socket.
     #[must_use]
     pub fn boxed(io: impl Io) -> Self {
         Self(Inner::Boxed(Box::new(io)))
     }
 
-    /// The socket, when it is one of the operating system's, for its options.
+    /// Returns the underlying OS socket, if there is one, for access to socket options.
     #[must_use]
     pub fn as_tcp(&self) -> Option<&TcpStream> {
         match &self.0 {
@@ -119,16 +120,16 @@ impl AsyncWrite for Stream {
 /// A listener of a virtual network.
 #[async_trait::async_trait]
 pub trait VirtualListener: Send + Sync + 'static {
-    /// The next connection and its source. Cancel safe.
+    /// Accepts the next connection and returns it with the peer address. Cancel safe.
     ///
     /// # Errors
-    /// When that one connection or the listener failed.
+    /// Fails if that connection or the listener itself failed.
     async fn accept(&mut self) -> io::Result<(Stream, SocketAddr)>;
 
-    /// Where it listens.
+    /// Returns the listening address.
     ///
     /// # Errors
-    /// When the listener is broken.
+    /// Fails if the listener is broken.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }
 
@@ -141,23 +142,25 @@ enum Listening {
 }
 
 impl Listener {
-    /// Around a listener of a virtual network.
+    /// Wraps a listener of a virtual network.
     #[must_use]
     pub fn virtual_listener(listener: impl VirtualListener) -> Self {
         Self(Listening::Virtual(Box::new(listener)))
     }
 
-    /// The next connection, with `TCP_NODELAY` set, and its source. Cancel safe.
+    /// Accepts the next connection, sets `TCP_NODELAY`, and returns the stream with the peer
+    /// address. Cancel safe.
     ///
     /// # Errors
-    /// When that one connection failed before we accepted it, or the process is out of descriptors.
-    /// Pause and call again: the listener itself is intact.
+    /// Fails if the connection broke before it was accepted, or if the process is out of file
+    /// descriptors. The listener remains usable, so pause and call again.
     pub async fn accept(&mut self) -> io::Result<(Stream, SocketAddr)> {
         match &mut self.0 {
             Listening::Tcp(listener) => {
                 let (stream, from) = listener.accept().await?;
                 stream.set_nodelay(true)?;
-                // A client that is gone without a word is noticed by what it does not acknowledge.
+                // Detects a client that disappeared without closing the connection by its missing
+                // ACKs.
                 #[cfg(target_os = "linux")]
                 socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
                 Ok((Stream::from(stream), from))
@@ -166,10 +169,10 @@ impl Listener {
         }
     }
 
-    /// Where it listens.
+    /// Returns the listening address.
     ///
     /// # Errors
-    /// As the OS says.
+    /// Returns the OS error.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match &self.0 {
             Listening::Tcp(listener) => listener.local_addr(),
@@ -197,7 +200,7 @@ mod tests {
     use crate::{Net, OsNet};
 
     #[tokio::test]
-    async fn bytes_cross_a_real_stream_without_delay_of_small_writes() {
+    async fn a_real_stream_carries_bytes_and_has_nodelay_set() {
         let mut listener = OsNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let mut near = OsNet.connect(listener.local_addr().unwrap()).await.unwrap();
         let (mut far, from) = listener.accept().await.unwrap();
@@ -212,7 +215,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_is_looked_up_and_a_missing_one_is_an_error() {
+    async fn a_host_name_resolves_and_an_unknown_name_is_an_error() {
         assert!(OsNet.lookup("localhost", 7).await.unwrap().iter().all(|a| a.port() == 7));
         assert!(OsNet.lookup("no-such-host.invalid", 7).await.is_err());
     }

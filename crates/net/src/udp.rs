@@ -1,4 +1,4 @@
-//! UDP as the mesh needs it.
+//! UDP sockets for the mesh, real or virtual.
 
 use std::fmt::Debug;
 use std::io;
@@ -10,22 +10,22 @@ use crate::conditions::Gate;
 /// A bound UDP socket.
 #[derive(Debug)]
 pub enum Udp {
-    /// The operating system's, non-blocking. The mesh drives it with segmentation offload.
+    /// A non-blocking OS socket. The mesh drives it with segmentation offload.
     Os {
-        /// The socket.
+        /// The bound socket.
         socket: std::net::UdpSocket,
-        /// Asked about the source of every datagram received. None: all pass.
+        /// Filters received datagrams by source address. With `None`, all datagrams pass.
         gate: Option<Gate>,
     },
-    /// Any other socket: one datagram a call.
+    /// Any other socket. It handles one datagram per call.
     Virtual(Box<dyn VirtualUdp>),
 }
 
 impl Udp {
-    /// Where it is bound.
+    /// Returns the bound address.
     ///
     /// # Errors
-    /// As the socket says.
+    /// Returns the error of the underlying socket.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match self {
             Self::Os { socket, .. } => socket.local_addr(),
@@ -34,29 +34,29 @@ impl Udp {
     }
 }
 
-/// A UDP socket other than the operating system's: one that delays, or a simulator's.
+/// A UDP socket that is not a plain OS socket, such as a delaying or a simulated socket.
 pub trait VirtualUdp: Send + Sync + Debug + 'static {
-    /// Sends, or drops as a router does when its queue is full. It never blocks and never returns
-    /// `WouldBlock`.
+    /// Sends a datagram, or drops it if the queue is full, as a router does. Never blocks and never
+    /// returns `WouldBlock`.
     ///
     /// # Errors
-    /// When the socket is broken for good. A datagram that is lost is not an error.
+    /// Fails if the socket is permanently broken. A lost datagram is not an error.
     fn send(&self, to: SocketAddr, datagram: &[u8]) -> io::Result<()>;
 
-    /// The next datagram: its length and its source. Anything that does not fit into `buf` is cut
-    /// off. One task polls.
+    /// Polls for the next datagram and returns its length and source address. A datagram longer
+    /// than `buf` is truncated. Only one task may poll.
     ///
     /// # Errors
-    /// When the socket is broken for good.
+    /// Fails if the socket is permanently broken.
     fn poll_recv(
         &self,
         cx: &mut Context<'_>,
         buf: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>>;
 
-    /// Where it is bound.
+    /// Returns the bound address.
     ///
     /// # Errors
-    /// When the socket is broken.
+    /// Fails if the socket is broken.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }

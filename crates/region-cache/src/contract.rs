@@ -1,4 +1,4 @@
-//! What a soft state does, whoever keeps it.
+//! The contract that every implementation of the soft state fulfils.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,48 +8,51 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use wire::{ConversationId, DeviceId, NodeId, TenantId, UserId};
 
-/// A session that nobody registers again is forgotten after this.
+/// A session expires unless it is registered again within this time.
 pub const SESSION_TTL: Duration = Duration::from_secs(90);
-/// A run of an edge that does not beat is taken for dead after this.
+/// An edge run is considered dead after this time without a heartbeat.
 pub const RUN_TTL: Duration = Duration::from_secs(5);
-/// When a device was last seen is forgotten after this.
+/// Retention of a device's last-seen time.
 pub const SEEN_TTL: Duration = Duration::from_secs(90 * 24 * 3_600);
-/// A page is forgotten after this, counted from the first one of its conversation: so long a text
-/// that was deleted may still be in one.
+/// Lifetime of cached pages, counted from the first cached page of the conversation. A deleted
+/// message may remain in a cached page for this long.
 pub const PAGE_TTL: Duration = Duration::from_secs(60);
 
-/// Sessions of one user that are known. Full: those that end first are forgotten.
+/// Maximum number of registered sessions per user. Beyond it, the sessions that expire first are
+/// evicted.
 pub const SESSIONS_MAX: usize = 256;
-/// Devices of one user that are remembered. Full: the one that was seen first is forgotten.
+/// Maximum number of remembered devices per user. Beyond it, the least recently seen device is
+/// evicted.
 pub const SEEN_DEVICES_MAX: usize = 64;
-/// Pages of one conversation. Full: all of them are forgotten.
+/// Maximum number of cached pages per conversation. Beyond it, all pages of the conversation are
+/// evicted.
 pub const PAGES_MAX: usize = 8;
-/// Size of a page. Larger ones are not kept.
+/// Maximum size of a cached page in bytes. Larger pages are not cached.
 pub const PAGE_BYTES_MAX: usize = 256 * 1024;
-/// However much was charged, a user waits no longer than this.
+/// Upper bound of the wait imposed on a user, however much was charged.
 pub const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
-/// The state cannot be asked now. What was to be written may be written or not.
+/// The soft state is currently unreachable. A write may or may not have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the region's soft state does not answer: {0}")]
+#[error("the region's soft state is unavailable: {0}")]
 pub struct Unavailable(pub String);
 
-/// A user, as the state knows them.
+/// Identifies a user in the soft state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct UserKey {
-    /// Of this tenant.
+    /// The user's tenant.
     pub tenant: TenantId,
-    /// Named there.
+    /// The user's id within the tenant.
     pub user: UserId,
 }
 
-/// One run of an edge's program. After a restart it is another one, and the sessions of before are
+/// One run of an edge process. A restart begins a new run, and the sessions of the previous run are
 /// gone.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct EdgeRun {
-    /// The edge.
+    /// The edge's node id.
     pub edge: NodeId,
-    /// Drawn at its start.
+    /// Random number chosen at startup.
     pub number: u32,
 }
 
@@ -60,7 +63,7 @@ impl fmt::Display for EdgeRun {
 }
 
 impl EdgeRun {
-    /// The inverse of its `Display`.
+    /// Parses the output of `Display`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (edge, number) = text.rsplit_once('/')?;
@@ -71,80 +74,81 @@ impl EdgeRun {
 /// An open session.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SessionEntry {
-    /// Whose it is.
+    /// The session's user.
     pub user: UserKey,
-    /// Of which device; none: it has no name.
+    /// The session's device, or `None` if the device is unnamed.
     pub device: Option<DeviceId>,
-    /// The type of device by which a user's sessions are limited.
+    /// The device type. The session limit applies per user and device type.
     pub device_type: String,
-    /// Where it is.
+    /// The edge run that holds the session.
     pub run: EdgeRun,
-    /// Its number there.
+    /// The session's number within that run.
     pub number: u64,
-    /// Since when, milliseconds since 1970.
+    /// Start of the session, in milliseconds since the Unix epoch.
     pub since_ms: u64,
 }
 
 /// A device of a user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Device {
-    /// Its name.
+    /// The device's id.
     pub device: DeviceId,
-    /// When a session of it was open, milliseconds since 1970. While one is open, this lags by up
-    /// to [`SESSION_TTL`].
+    /// Last time the device had an open session, in milliseconds since the Unix epoch. While a
+    /// session is open, this lags by up to [`SESSION_TTL`].
     pub last_seen_ms: u64,
 }
 
-/// What a run of an edge is told when it beats.
+/// The response to an edge run's heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Beat {
-    /// The runs that live, with its own.
+pub struct HeartbeatResponse {
+    /// All live runs, including the caller.
     pub living: BTreeSet<EdgeRun>,
-    /// The numbers of its sessions that it is asked to end. It is told once.
+    /// Numbers of the sessions that the caller should end. Each request is delivered once.
     pub end: Vec<u64>,
 }
 
-/// Something that was asked for, counted as time: a bucket that refills at 20 a second is charged
-/// 50 ms for each.
+/// Usage to charge to a token bucket, expressed as time. For example, a bucket that refills at 20
+/// requests per second is charged 50 ms per request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Charge {
-    /// Whom it is counted for; without a user, the whole tenant.
+    /// The tenant that is charged.
     pub tenant: TenantId,
-    /// See `tenant`.
+    /// The user that is charged, or `None` for the bucket of the whole tenant.
     pub user: Option<UserId>,
-    /// What is counted. Each kind has a bucket of its own.
+    /// The kind of usage. Each kind has its own bucket.
     pub kind: &'static str,
-    /// What was taken.
+    /// The amount consumed.
     pub cost: Duration,
-    /// What the full bucket holds.
+    /// The capacity of the bucket.
     pub burst: Duration,
 }
 
-/// Names a page of a conversation's history.
+/// Identifies a page of a conversation's history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PageKey {
-    /// The tenant whose it is.
+    /// The tenant that owns the conversation.
     pub tenant: TenantId,
-    /// The conversation.
+    /// The conversation that the page belongs to.
     pub conversation: ConversationId,
-    /// Which page, in a form that its readers agree on.
+    /// Name of the page, in a format that its readers agree on.
     pub page: String,
 }
 
 /// The soft state of one zone in one region.
 ///
-/// Time is the state's own, not the caller's. Each call is done at once, as if no other were under
-/// way. Dropping a call leaves open whether it was done.
+/// Times come from the state's clock, not the caller's. Each call is atomic. If a call's future is
+/// dropped, the call may or may not have taken effect.
 #[async_trait]
 pub trait SoftState: Send + Sync {
-    /// Says that a run of an edge lives, for [`RUN_TTL`].
-    async fn beat(&self, run: &EdgeRun) -> Result<Beat, Unavailable>;
+    /// Records a heartbeat, which marks the edge run as live for [`RUN_TTL`].
+    async fn beat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable>;
 
-    /// Asks a run to end one of its sessions; it is told at its next beat.
+    /// Requests that a run end one of its sessions. The run receives the request with its next
+    /// heartbeat.
     async fn end_session(&self, run: &EdgeRun, number: u64) -> Result<(), Unavailable>;
 
-    /// Registers a session, unless its user has `most` others of the same device type at `living`
-    /// runs. False: it is refused.
+    /// Registers a session, unless its user already has `most` other sessions of the same device
+    /// type at `living` runs. Returns false if the session is rejected.
     async fn admit(
         &self,
         session: &SessionEntry,
@@ -152,31 +156,32 @@ pub trait SoftState: Send + Sync {
         living: &BTreeSet<EdgeRun>,
     ) -> Result<bool, Unavailable>;
 
-    /// Registers sessions for [`SESSION_TTL`], again or anew. Their devices are seen now.
+    /// Registers or refreshes sessions for [`SESSION_TTL`], and updates the last-seen time of their
+    /// devices.
     async fn keep(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable>;
 
-    /// Forgets sessions that have ended. Their devices were seen now.
+    /// Removes sessions that have ended, and updates the last-seen time of their devices.
     async fn forget(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable>;
 
-    /// A user's sessions, in order.
+    /// Returns a user's sessions, sorted.
     async fn sessions(&self, user: &UserKey) -> Result<Vec<SessionEntry>, Unavailable>;
 
-    /// A user's devices that have names, the one seen last first.
+    /// Returns a user's named devices, most recently seen first.
     async fn devices(&self, user: &UserKey) -> Result<Vec<Device>, Unavailable>;
 
-    /// Forgets a device. Its sessions stay.
+    /// Removes a device. Its sessions stay registered.
     async fn forget_device(&self, user: &UserKey, device: &DeviceId) -> Result<(), Unavailable>;
 
-    /// When each of these users was last seen with any device, milliseconds since 1970.
+    /// Returns when each user was last seen on any device, in milliseconds since the Unix epoch.
     async fn last_seen(&self, users: &[UserKey]) -> Result<Vec<Option<u64>>, Unavailable>;
 
-    /// Counts what was taken already. Returns for each how long nothing more of it may be taken;
-    /// zero: the bucket is not empty.
+    /// Charges usage that has already occurred. Returns, for each charge, how long further usage
+    /// must wait. Zero means that the bucket is not empty.
     async fn charge(&self, charges: &[Charge]) -> Result<Vec<Duration>, Unavailable>;
 
-    /// A page that somebody has kept.
+    /// Returns a cached page.
     async fn page(&self, key: &PageKey) -> Result<Option<Bytes>, Unavailable>;
 
-    /// Keeps a page for others, for [`PAGE_TTL`] at most.
+    /// Caches a page for other edges, for at most [`PAGE_TTL`].
     async fn keep_page(&self, key: &PageKey, page: Bytes) -> Result<(), Unavailable>;
 }

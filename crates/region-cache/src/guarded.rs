@@ -1,29 +1,30 @@
-//! A soft state that may be slow or away: each call has a deadline, and after some failures in a row
-//! no more calls are made for a while.
+//! Protects callers from a slow or unreachable soft state. Each call has a timeout, and several
+//! consecutive failures open a circuit that suspends calls for a while.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use wire::DeviceId;
 
 use crate::{
-    Beat, Charge, Device, EdgeRun, PageKey, SessionEntry, SoftState, Unavailable, UserKey,
+    Charge, Device, EdgeRun, HeartbeatResponse, PageKey, SessionEntry, SoftState, Unavailable,
+    UserKey,
 };
 
-/// A call that somebody waits for.
+/// Timeout of a latency-sensitive call.
 const DEADLINE: Duration = Duration::from_millis(250);
-/// A call about many users.
+/// Timeout of a call that covers many users.
 const BULK_DEADLINE: Duration = Duration::from_secs(2);
-/// So many failures in a row open the circuit.
+/// Number of consecutive failures that open the circuit.
 const FAILURES: u32 = 3;
-/// How long it stays open at first, and at most.
+/// Initial and maximum time for which the circuit stays open.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
 
-/// See the module.
+/// Wraps a [`SoftState`] with timeouts and a circuit that opens after repeated failures.
 pub struct Guarded<S> {
     inner: S,
     circuit: Mutex<Circuit>,
@@ -33,7 +34,7 @@ pub struct Guarded<S> {
 struct Circuit {
     failures: u32,
     pause: Duration,
-    /// Until then nobody calls; after it one call tries.
+    /// Calls fail immediately until this time. After it, one trial call is allowed.
     open_until: Option<Instant>,
 }
 
@@ -42,23 +43,23 @@ impl Circuit {
 }
 
 impl<S> Guarded<S> {
-    /// Around the state of a zone of this name.
+    /// Wraps `inner`. `zone` is the zone name used in logs and metrics.
     pub fn new(inner: S, zone: String) -> Self {
         let guarded = Self { inner, circuit: Mutex::new(Circuit::CLOSED), zone };
-        guarded.tell(true);
+        guarded.set_up_gauge(true);
         guarded
     }
 
     fn circuit(&self) -> MutexGuard<'_, Circuit> {
-        self.circuit.lock().unwrap_or_else(PoisonError::into_inner)
+        self.circuit.lock()
     }
 
-    fn tell(&self, is_up: bool) {
+    fn set_up_gauge(&self, is_up: bool) {
         let up = metrics::gauge!("hearth_regional_up", "zone" => self.zone.clone());
         up.set(f64::from(u8::from(is_up)));
     }
 
-    /// Whether a call may be made now.
+    /// Returns whether the circuit allows a call now.
     fn may_call(&self) -> bool {
         let mut circuit = self.circuit();
         let Some(until) = circuit.open_until else { return true };
@@ -66,7 +67,7 @@ impl<S> Guarded<S> {
         if now < until {
             return false;
         }
-        // This one tries; the others wait for what becomes of it.
+        // This is the trial call. The circuit stays open for other calls until it succeeds.
         circuit.pause = (circuit.pause * 2).min(PAUSE.1);
         circuit.open_until = Some(now + circuit.pause);
         true
@@ -75,8 +76,8 @@ impl<S> Guarded<S> {
     fn succeeded(&self) {
         let before = std::mem::replace(&mut *self.circuit(), Circuit::CLOSED);
         if before.open_until.is_some() {
-            self.tell(true);
-            tracing::info!(zone = %self.zone, "the region's soft state answers again");
+            self.set_up_gauge(true);
+            tracing::info!(zone = %self.zone, "the region's soft state is reachable again");
         }
     }
 
@@ -91,8 +92,8 @@ impl<S> Guarded<S> {
         }
         circuit.open_until = Some(Instant::now() + circuit.pause);
         drop(circuit);
-        self.tell(false);
-        tracing::warn!(zone = %self.zone, call, %why, "the region's soft state is left alone for a while; messages and sessions go on without it");
+        self.set_up_gauge(false);
+        tracing::warn!(zone = %self.zone, call, %why, "suspending calls to the region's soft state; messages and sessions continue without it");
     }
 
     async fn call<T>(
@@ -102,9 +103,9 @@ impl<S> Guarded<S> {
         call: impl Future<Output = Result<T, Unavailable>> + Send,
     ) -> Result<T, Unavailable> {
         if !self.may_call() {
-            return Err(Unavailable("it has failed before, and is left alone".to_owned()));
+            return Err(Unavailable("circuit open after repeated failures".to_owned()));
         }
-        let late = || Unavailable(format!("no answer within {deadline:?}"));
+        let late = || Unavailable(format!("no response within {deadline:?}"));
         let outcome = tokio::time::timeout(deadline, call).await;
         let outcome = outcome.unwrap_or_else(|_| Err(late()));
         match &outcome {
@@ -117,7 +118,7 @@ impl<S> Guarded<S> {
 
 #[async_trait]
 impl<S: SoftState> SoftState for Guarded<S> {
-    async fn beat(&self, run: &EdgeRun) -> Result<Beat, Unavailable> {
+    async fn beat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable> {
         self.call("beat", BULK_DEADLINE, self.inner.beat(run)).await
     }
 

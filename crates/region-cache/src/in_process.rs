@@ -1,52 +1,55 @@
-//! The soft state in this process: for `hearth up`, for the simulator, and for zones without a
+//! In-memory soft state, used by `hearth up`, by the simulator, and for zones without a Redis
 //! server.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use lru::LruCache;
+use parking_lot::{Mutex, MutexGuard};
 use tasks::clock::unix_time;
 use wire::{ConversationId, DeviceId, TenantId, UserId};
 
 use crate::contract::{
-    Beat, Charge, Device, EdgeRun, LONGEST_WAIT, PAGE_BYTES_MAX, PAGE_TTL, PAGES_MAX, PageKey,
-    RUN_TTL, SEEN_DEVICES_MAX, SEEN_TTL, SESSION_TTL, SESSIONS_MAX, SessionEntry, SoftState,
-    Unavailable, UserKey,
+    Charge, Device, EdgeRun, HeartbeatResponse, LONGEST_WAIT, PAGE_BYTES_MAX, PAGE_TTL, PAGES_MAX,
+    PageKey, RUN_TTL, SEEN_DEVICES_MAX, SEEN_TTL, SESSION_TTL, SESSIONS_MAX, SessionEntry,
+    SoftState, Unavailable, UserKey,
 };
 
-/// Users whose devices are remembered. Full: those that were seen first are forgotten.
-const SEEN_USERS: NonZeroUsize = NonZeroUsize::new(100_000).expect("not zero");
-/// Buckets. Full: those that were used first are forgotten, which is as if they were full.
-const BUCKETS: NonZeroUsize = NonZeroUsize::new(100_000).expect("not zero");
-/// Pages of all conversations. Full: those of the conversation that was read first are forgotten.
+/// Maximum number of users whose devices are remembered. Beyond it, the least recently seen users
+/// are evicted.
+const SEEN_USERS: NonZeroUsize = NonZeroUsize::new(100_000).expect("the value is non-zero");
+/// Maximum number of token buckets. Beyond it, the least recently used bucket is evicted, which is
+/// equivalent to refilling it.
+const BUCKETS: NonZeroUsize = NonZeroUsize::new(100_000).expect("the value is non-zero");
+/// Maximum total size of cached pages in bytes. Beyond it, the pages of the least recently read
+/// conversation are evicted.
 const ALL_PAGES_BYTES: usize = 32 * 1024 * 1024;
 
-/// See the module.
+/// A [`SoftState`] held in the memory of this process.
 pub struct InProcess(Mutex<State>);
 
 struct State {
-    /// The clock of the process may jump, and in the simulator each edge has its own. Time goes on
-    /// from the latest that was seen.
+    /// The latest time observed. It never goes back, although the process clock may jump and each
+    /// simulated edge has its own clock.
     now: Duration,
-    /// With the time at which each ends.
+    /// Each user's sessions with their expiry times.
     sessions: BTreeMap<UserKey, BTreeMap<SessionEntry, Duration>>,
     seen: LruCache<UserKey, BTreeMap<Option<DeviceId>, Duration>>,
-    /// When everything that was taken is paid for.
+    /// For each bucket, the time at which it is full again.
     buckets: LruCache<BucketKey, Duration>,
     runs: BTreeMap<EdgeRun, Duration>,
-    /// Sessions that runs are to end.
-    orders: BTreeMap<EdgeRun, Vec<u64>>,
+    /// Numbers of the sessions that each run should end.
+    end_requests: BTreeMap<EdgeRun, Vec<u64>>,
     pages: LruCache<(TenantId, ConversationId), Pages>,
     pages_bytes: usize,
 }
 
 type BucketKey = (TenantId, Option<UserId>, &'static str);
 
-/// Those of one conversation.
+/// The cached pages of one conversation.
 struct Pages {
     until: Duration,
     pages: BTreeMap<String, Bytes>,
@@ -66,7 +69,7 @@ impl Default for InProcess {
             seen: LruCache::new(SEEN_USERS),
             buckets: LruCache::new(BUCKETS),
             runs: BTreeMap::new(),
-            orders: BTreeMap::new(),
+            end_requests: BTreeMap::new(),
             pages: LruCache::unbounded(),
             pages_bytes: 0,
         }))
@@ -79,7 +82,7 @@ fn millis(time: Duration) -> u64 {
 
 impl InProcess {
     fn state(&self) -> MutexGuard<'_, State> {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         state.now = state.now.max(unix_time());
         state
     }
@@ -133,11 +136,11 @@ impl State {
         paid.saturating_sub(room)
     }
 
-    /// Forgets what has ended.
-    fn tidy(&mut self) {
+    /// Removes expired runs, sessions and pages.
+    fn evict_expired(&mut self) {
         let now = self.now;
         self.runs.retain(|_, ends| *ends > now);
-        self.orders.retain(|run, _| self.runs.contains_key(run));
+        self.end_requests.retain(|run, _| self.runs.contains_key(run));
         self.sessions.retain(|_, sessions| {
             sessions.retain(|_, ends| *ends > now);
             !sessions.is_empty()
@@ -155,19 +158,19 @@ impl State {
 
 #[async_trait]
 impl SoftState for InProcess {
-    async fn beat(&self, run: &EdgeRun) -> Result<Beat, Unavailable> {
+    async fn beat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable> {
         let mut state = self.state();
         let ends = state.now + RUN_TTL;
         state.runs.insert(run.clone(), ends);
-        state.tidy();
-        let end = state.orders.remove(run).unwrap_or_default();
-        Ok(Beat { living: state.runs.keys().cloned().collect::<BTreeSet<_>>(), end })
+        state.evict_expired();
+        let end = state.end_requests.remove(run).unwrap_or_default();
+        Ok(HeartbeatResponse { living: state.runs.keys().cloned().collect::<BTreeSet<_>>(), end })
     }
 
     async fn end_session(&self, run: &EdgeRun, number: u64) -> Result<(), Unavailable> {
         let mut state = self.state();
         if state.runs.contains_key(run) {
-            state.orders.entry(run.clone()).or_default().push(number);
+            state.end_requests.entry(run.clone()).or_default().push(number);
         }
         Ok(())
     }

@@ -1,19 +1,19 @@
-//! The soft state of a region: what its edges tell each other about their sessions, and can do
-//! without.
+//! The soft state of a region: session data that its edges share but can operate without.
 //!
-//! | what | who asks |
+//! | data | used by |
 //! |---|---|
-//! | [sessions](SessionEntry) and when each device was last seen | the gate, `GET /v1/devices` |
-//! | [token buckets](Charge), so that a user's limits hold over all edges | the edge's rates |
-//! | [pages](PageKey) of recent history, after many sessions came back at once | the backfill |
+//! | [sessions](SessionEntry) and the last-seen time of each device | session admission, `GET /v1/devices` |
+//! | [token buckets](Charge), so that a user's rate limits apply across all edges | the edge's rate limiter |
+//! | [pages](PageKey) of recent history, for when many sessions reconnect at once | backfill |
 //!
-//! There is a [contract](SoftState), kept by [Redis](redis) and [in this process](in_process), and
-//! one [suite](conformance) for both. Each zone has a state of its own, and so may have a server of
-//! its own: [`Regional`] gives it out.
+//! The [contract](SoftState) is implemented by [Redis](redis) and [in memory](in_process), and one
+//! [conformance suite](conformance) tests both. Each zone has its own state and may therefore have
+//! its own server. [`RegionCache`] provides the state of each zone.
 //!
-//! All of it may vanish at any moment, and every call may fail. Whoever asks goes on without an
-//! answer, and repeats what it had told: sessions are registered again before their entries end. A
-//! [circuit](guarded) that opens keeps a server that does not answer from slowing anybody down.
+//! The state may be lost at any moment, and every call may fail. Callers continue without a
+//! response and write their data again periodically: sessions are re-registered before their
+//! entries expire. A [circuit](guarded) opens after repeated failures, so that an unresponsive
+//! server does not slow callers down.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -27,38 +27,39 @@ pub mod redis;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use wire::{RegionId, ZoneId};
 
 pub use contract::{
-    Beat, Charge, Device, EdgeRun, LONGEST_WAIT, PAGE_BYTES_MAX, PAGE_TTL, PAGES_MAX, PageKey,
-    RUN_TTL, SEEN_DEVICES_MAX, SEEN_TTL, SESSION_TTL, SESSIONS_MAX, SessionEntry, SoftState,
-    Unavailable, UserKey,
+    Charge, Device, EdgeRun, HeartbeatResponse, LONGEST_WAIT, PAGE_BYTES_MAX, PAGE_TTL, PAGES_MAX,
+    PageKey, RUN_TTL, SEEN_DEVICES_MAX, SEEN_TTL, SESSION_TTL, SESSIONS_MAX, SessionEntry,
+    SoftState, Unavailable, UserKey,
 };
 pub use guarded::Guarded;
 pub use in_process::InProcess;
 pub use redis::{OptionsError, Redis, RedisOptions, RedisTls};
 
-/// The soft state of a region, zone by zone; cheap to clone.
+/// The soft state of a region, by zone. Cheap to clone.
 #[derive(Clone, Default)]
-pub struct Regional {
+pub struct RegionCache {
     servers: BTreeMap<ZoneId, Arc<dyn SoftState>>,
-    /// Of the zones without a server.
+    /// In-memory state of the zones without a server.
     here: Arc<Mutex<BTreeMap<ZoneId, Arc<InProcess>>>>,
 }
 
-impl Regional {
-    /// Everything in this process: shared by those who hold a clone.
+impl RegionCache {
+    /// Creates a state that keeps all zones in memory. Clones share it.
     #[must_use]
     pub fn in_process() -> Self {
         Self::default()
     }
 
-    /// The same, but with a Redis for each of these zones.
+    /// Uses Redis for each of the given zones. Does not connect yet.
     ///
     /// # Errors
-    /// When an address or a certificate is none. No server is asked yet.
+    /// Fails if an address or a certificate is invalid.
     pub fn with_redis(
         mut self,
         region: RegionId,
@@ -72,13 +73,13 @@ impl Regional {
         Ok(self)
     }
 
-    /// That of a zone.
+    /// Returns the state of a zone.
     #[must_use]
     pub fn zone(&self, zone: ZoneId) -> Arc<dyn SoftState> {
         if let Some(server) = self.servers.get(&zone) {
             return server.clone();
         }
-        let mut here = self.here.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut here = self.here.lock();
         here.entry(zone).or_default().clone()
     }
 }

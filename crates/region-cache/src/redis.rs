@@ -1,12 +1,12 @@
-//! The soft state in Redis 7 or later, alone or as a cluster.
+//! Soft state in Redis 7 or later, on a single server or a cluster.
 //!
-//! | module | what |
+//! | module | contents |
 //! |---|---|
-//! | [`connect`] | options, TLS, and the one connection that all calls share |
-//! | [`keys`] | what the entries are called, and how a session is written |
-//! | [`scripts`] | what Redis does at once |
+//! | [`connect`] | options, TLS, and the connection that all calls share |
+//! | [`keys`] | key names and the encoding of a session |
+//! | [`scripts`] | Lua scripts that Redis runs atomically |
 //!
-//! Whatever belongs to a user is in one slot of a cluster. All keys end by themselves.
+//! All keys of a user hash to the same cluster slot. Every key has an expiry.
 
 mod connect;
 mod keys;
@@ -22,19 +22,19 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use wire::{DeviceId, RegionId, ZoneId};
 
 use crate::contract::{
-    Beat, Charge, Device, EdgeRun, LONGEST_WAIT, PAGE_BYTES_MAX, PAGE_TTL, PAGES_MAX, PageKey,
-    RUN_TTL, SEEN_DEVICES_MAX, SEEN_TTL, SESSION_TTL, SESSIONS_MAX, SessionEntry, SoftState,
-    Unavailable, UserKey,
+    Charge, Device, EdgeRun, HeartbeatResponse, LONGEST_WAIT, PAGE_BYTES_MAX, PAGE_TTL, PAGES_MAX,
+    PageKey, RUN_TTL, SEEN_DEVICES_MAX, SEEN_TTL, SESSION_TTL, SESSIONS_MAX, SessionEntry,
+    SoftState, Unavailable, UserKey,
 };
 use connect::Connector;
 pub use connect::{OptionsError, RedisOptions, RedisTls};
 use keys::{Keys, NO_DEVICE};
 use scripts::SCRIPTS;
 
-/// Calls about many users: so many are under way at once, on one connection.
-const AT_ONCE: usize = 256;
+/// Maximum number of concurrent commands on the connection for a call that covers many users.
+const CONCURRENT_CALLS_MAX: usize = 256;
 
-/// See the module.
+/// A [`SoftState`] stored in Redis.
 pub struct Redis {
     connector: Connector,
     keys: Keys,
@@ -53,10 +53,10 @@ fn micros(time: Duration) -> u64 {
 }
 
 impl Redis {
-    /// For a zone in a region. Connects with the first call.
+    /// Creates the client for a zone in a region. The connection is opened by the first call.
     ///
     /// # Errors
-    /// When an address or a certificate is none.
+    /// Fails if an address or a certificate is invalid.
     pub fn new(
         region: RegionId,
         zone: ZoneId,
@@ -78,7 +78,8 @@ impl Redis {
         command.query_async(&mut connection).await.map_err(|error| unavailable(&error))
     }
 
-    /// Registers one session; as many of its device type as `most` are refused.
+    /// Registers one session. If `most` is given, rejects the session when the user already has
+    /// that many of its device type.
     async fn register(
         &self,
         session: &SessionEntry,
@@ -119,26 +120,29 @@ impl Redis {
     }
 }
 
-/// The answers to all of them, in order.
+/// Runs the calls concurrently and returns their results in order.
 async fn all<T>(
     calls: Vec<impl Future<Output = Result<T, Unavailable>>>,
 ) -> Result<Vec<T>, Unavailable> {
-    stream::iter(calls).buffered(AT_ONCE).try_collect().await
+    stream::iter(calls).buffered(CONCURRENT_CALLS_MAX).try_collect().await
 }
 
 #[async_trait]
 impl SoftState for Redis {
-    async fn beat(&self, run: &EdgeRun) -> Result<Beat, Unavailable> {
+    async fn beat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable> {
         let mut call = SCRIPTS.beat.prepare_invoke();
-        call.key(self.keys.runs()).key(self.keys.orders(run));
+        call.key(self.keys.runs()).key(self.keys.end_requests(run));
         call.arg(run.to_string()).arg(millis(RUN_TTL));
         let (living, end): (Vec<String>, Vec<u64>) = self.invoke(&call).await?;
-        Ok(Beat { living: living.iter().filter_map(|run| EdgeRun::parse(run)).collect(), end })
+        Ok(HeartbeatResponse {
+            living: living.iter().filter_map(|run| EdgeRun::parse(run)).collect(),
+            end,
+        })
     }
 
     async fn end_session(&self, run: &EdgeRun, number: u64) -> Result<(), Unavailable> {
-        let mut call = SCRIPTS.order.prepare_invoke();
-        call.key(self.keys.orders(run)).arg(number).arg(millis(RUN_TTL));
+        let mut call = SCRIPTS.end_session.prepare_invoke();
+        call.key(self.keys.end_requests(run)).arg(number).arg(millis(RUN_TTL));
         self.invoke(&call).await
     }
 

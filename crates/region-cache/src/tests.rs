@@ -1,4 +1,5 @@
-//! The suite on both states, and Redis as it really is: locked, in a cluster, killed, away.
+//! Runs the conformance suite on both implementations, and tests real Redis servers: with
+//! authentication, as a cluster, killed and unreachable.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,8 +10,8 @@ use wire::{DeviceId, RegionId, TenantId, UserId, ZoneId};
 
 use crate::conformance::suite;
 use crate::{
-    EdgeRun, Guarded, InProcess, Redis, RedisOptions, RedisTls, Regional, SessionEntry, SoftState,
-    UserKey,
+    EdgeRun, Guarded, InProcess, Redis, RedisOptions, RedisTls, RegionCache, SessionEntry,
+    SoftState, UserKey,
 };
 
 const REGION: RegionId = RegionId(1);
@@ -36,13 +37,13 @@ fn session(tenant: &str) -> SessionEntry {
 }
 
 #[tokio::test]
-async fn the_state_in_this_process_keeps_the_contract() {
+async fn the_in_process_state_passes_the_conformance_suite() {
     suite(&InProcess::default()).await;
 }
 
 #[tokio::test]
 #[ignore = "ci: redis"]
-async fn a_real_redis_keeps_the_contract_and_all_of_its_keys_end() {
+async fn a_real_redis_passes_the_conformance_suite_and_all_keys_expire() {
     let Some(server) = Server::start() else { return };
     suite(&Redis::new(REGION, ZONE, at(&server)).unwrap()).await;
     let keys = server.cli(&["keys", "*"]);
@@ -55,7 +56,7 @@ async fn a_real_redis_keeps_the_contract_and_all_of_its_keys_end() {
 
 #[tokio::test]
 #[ignore = "ci: redis"]
-async fn a_redis_that_asks_for_certificate_user_and_password_keeps_the_contract() {
+async fn a_redis_with_mutual_tls_and_a_password_passes_the_conformance_suite() {
     let Some(server) = Server::start_locked() else { return };
     let access = server.access();
     let pem = |name: &str| access.text(name).into_bytes();
@@ -80,9 +81,9 @@ async fn a_redis_that_asks_for_certificate_user_and_password_keeps_the_contract(
 
 #[tokio::test]
 #[ignore = "ci: redis"]
-async fn a_cluster_keeps_the_contract() {
+async fn a_redis_cluster_passes_the_conformance_suite() {
     let Some(servers) = Server::start_cluster() else { return };
-    // It finds the others by itself.
+    // The client discovers the other servers.
     suite(&Redis::new(REGION, ZONE, RedisOptions { is_cluster: true, ..at(&servers[1]) }).unwrap())
         .await;
     let used = servers.iter().filter(|server| server.cli(&["dbsize"]).trim() != "0").count();
@@ -91,10 +92,10 @@ async fn a_cluster_keeps_the_contract() {
 
 #[tokio::test]
 #[ignore = "ci: redis"]
-async fn what_belongs_to_a_zone_is_in_its_own_redis_only() {
+async fn a_zone_stores_its_data_only_in_its_own_redis() {
     let (Some(eu), Some(us)) = (Server::start(), Server::start()) else { return };
     let servers = BTreeMap::from([(ZoneId(1), at(&eu)), (ZoneId(2), at(&us))]);
-    let regional = Regional::in_process().with_redis(REGION, servers).unwrap();
+    let regional = RegionCache::in_process().with_redis(REGION, servers).unwrap();
     for (zone, tenant) in [(1, "berlin"), (2, "boston"), (3, "delhi")] {
         regional.zone(ZoneId(zone)).keep(&[session(tenant)]).await.unwrap();
     }
@@ -109,32 +110,32 @@ async fn what_belongs_to_a_zone_is_in_its_own_redis_only() {
 
 #[tokio::test]
 #[ignore = "ci: redis"]
-async fn a_redis_that_was_killed_is_left_alone_and_used_again_when_it_is_back() {
+async fn the_circuit_opens_when_redis_is_killed_and_closes_after_a_restart() {
     let Some(mut server) = Server::start() else { return };
     let state = Guarded::new(Redis::new(REGION, ZONE, at(&server)).unwrap(), "demo".to_owned());
     state.keep(&[session("demo")]).await.unwrap();
     server.kill();
     let mut calls = 0;
-    while !state.beat(&run()).await.unwrap_err().0.contains("left alone") {
+    while !state.beat(&run()).await.unwrap_err().0.contains("circuit open") {
         calls += 1;
         assert!(calls < 10, "the circuit never opens");
     }
     server.start_again();
     let begun = Instant::now();
     while state.keep(&[session("demo")]).await.is_err() {
-        assert!(begun.elapsed() < Duration::from_secs(30), "it is never used again");
+        assert!(begun.elapsed() < Duration::from_secs(30), "the circuit never closes");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let known = state.sessions(&session("demo").user).await.unwrap();
     assert_eq!(
         known,
         [session("demo")],
-        "told anew to a server that knew nothing, not even scripts"
+        "registered again on an empty server without cached scripts"
     );
 }
 
 #[test]
-fn addresses_that_lead_nowhere_are_refused_at_once() {
+fn invalid_addresses_are_rejected_immediately() {
     for servers in [vec![], vec!["redis"], vec![":1"], vec!["a:99999"], vec!["a:1", "b:1"]] {
         let servers: Vec<_> = servers.into_iter().map(str::to_owned).collect();
         let options = RedisOptions { servers, ..RedisOptions::default() };

@@ -1,6 +1,6 @@
-//! One node, of any kind, put together the same way whether it has a process of its own
-//! ([`crate::node_process`]) or shares one with the whole mesh ([`crate::local_mesh`]): its place in the
-//! mesh, and the core, edge or worker on it.
+//! Builds a node of any role: its mesh endpoint, and the core, edge or worker on top of it. The
+//! same code serves a node with its own process ([`crate::node_process`]) and one that shares a
+//! process with the whole mesh ([`crate::local_mesh`]).
 
 mod commands;
 mod verifier;
@@ -22,52 +22,52 @@ use wire::{NodeId, NodeRole};
 
 use crate::services::Services;
 
-/// Leaving the mesh may take so long.
+/// Timeout for leaving the mesh.
 const LEAVE_WAIT: Duration = Duration::from_secs(1);
 
-/// What a node is made of.
+/// The inputs for starting a node.
 pub(crate) struct Plan {
     pub(crate) world: Arc<World>,
     pub(crate) mesh: MeshOptions,
     pub(crate) component: ComponentPlan,
 }
 
-/// What it does, and what it needs for that.
-#[allow(clippy::large_enum_variant, reason = "there is one a node")]
+/// The node's role and the inputs for that role.
+#[allow(clippy::large_enum_variant, reason = "only one value exists per node")]
 pub(crate) enum ComponentPlan {
     Core(CorePlan),
     Edge(EdgePlan),
-    /// It has no use for the limits.
+    /// A worker ignores the plan's limits.
     Worker(CorePlan),
 }
 
-/// What a core needs.
+/// The inputs for starting a core or a worker.
 pub(crate) struct CorePlan {
-    /// Its region's view of the store.
+    /// The store, as accessed from the node's region.
     pub(crate) store: Arc<dyn Store>,
     pub(crate) limits: core_region::Limits,
     pub(crate) services: Services,
 }
 
-/// What an edge needs.
+/// The inputs for starting an edge.
 pub(crate) struct EdgePlan {
     pub(crate) bind: SocketAddr,
-    /// The edges that clients may be sent to, given who lives.
+    /// Builds the lookup of live edges to which clients can be redirected.
     pub(crate) edges: Box<dyn FnOnce(&Mesh) -> EdgeUrls + Send>,
     pub(crate) options: EdgeOptions,
 }
 
-/// A running node; cheap to clone.
+/// A handle to a running node. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) mesh: Mesh,
     pub(crate) component: Component,
-    /// The tasks of its services; an edge has none.
+    /// The tasks of the node's services. `None` for an edge.
     services: Option<tasks::Tasks>,
 }
 
-/// What a node does.
+/// The role-specific part of a node.
 #[derive(Clone)]
 pub(crate) enum Component {
     Core(Core),
@@ -76,10 +76,10 @@ pub(crate) enum Component {
 }
 
 impl Node {
-    /// Starts it inside the current runtime.
+    /// Starts the node on the current runtime.
     ///
     /// # Errors
-    /// When a socket cannot be bound or a certificate is refused.
+    /// Fails if a socket cannot be bound or a certificate is rejected.
     pub(crate) async fn start(plan: Plan) -> anyhow::Result<Self> {
         let Plan { world, mesh: mut options, component } = plan;
         if let ComponentPlan::Core(core) | ComponentPlan::Worker(core) = &component {
@@ -89,15 +89,22 @@ impl Node {
         let mesh = Mesh::start(options)?;
         let (component, services) = match component {
             ComponentPlan::Core(CorePlan { store, limits, services }) => {
-                let (site, consumers) =
+                let (service_context, consumers) =
                     services.start(world.clone(), mesh.clone(), store.clone(), net).await?;
                 let consumers = consumers.with(InboxNotifier::of_core());
                 let options = CoreOptions::new(id.clone(), world, mesh.clone(), store, consumers);
-                (Component::Core(Core::start(CoreOptions { limits, ..options })), Some(site.tasks))
+                (
+                    Component::Core(Core::start(CoreOptions { limits, ..options })),
+                    Some(service_context.tasks),
+                )
             }
             ComponentPlan::Worker(CorePlan { store, services, .. }) => {
-                let (site, consumers) = services.start(world, mesh.clone(), store, net).await?;
-                (Component::Worker(Box::new(Worker::start(&site, &consumers))), Some(site.tasks))
+                let (service_context, consumers) =
+                    services.start(world, mesh.clone(), store, net).await?;
+                (
+                    Component::Worker(Box::new(Worker::start(&service_context, &consumers))),
+                    Some(service_context.tasks),
+                )
             }
             ComponentPlan::Edge(EdgePlan { bind, edges, options }) => {
                 let listener =
@@ -110,9 +117,11 @@ impl Node {
         Ok(Self { id, mesh, component, services })
     }
 
-    /// Gives its shards to others, or asks its sessions to leave, spread over `spread`. Resolves
-    /// when that is through, which is never if nobody takes over; it runs on, with nothing to do.
-    /// Dropped, it goes on refusing what is new.
+    /// Hands the node's shards over to other nodes, or closes its sessions gradually over `spread`.
+    ///
+    /// Resolves when the drain is complete, which may be never if no other node takes over. The
+    /// node keeps running afterwards. If the future is dropped, the node continues to reject new
+    /// work.
     pub(crate) async fn drain(&self, spread: Duration) {
         self.mesh.set_draining(true);
         match &self.component {
@@ -122,7 +131,7 @@ impl Node {
         }
     }
 
-    /// Takes shards or sessions again.
+    /// Resumes accepting shards or sessions.
     pub(crate) fn undrain(&self) {
         match &self.component {
             Component::Core(core) => core.undrain(),
@@ -132,12 +141,12 @@ impl Node {
         self.mesh.set_draining(false);
     }
 
-    /// Ends it in order; what has not ended after `wait` is dropped where it stands.
+    /// Shuts the node down gracefully. Tasks that are still running after `wait` are aborted.
     pub(crate) async fn stop(&self, wait: Duration) {
         match &self.component {
             Component::Core(core) => core.stop(wait).await,
             Component::Edge(edge) => edge.stop(wait).await,
-            // It ends with its services.
+            // A worker stops with its services.
             Component::Worker(_) => {}
         }
         if let Some(services) = &self.services {
@@ -146,12 +155,12 @@ impl Node {
         self.mesh.shutdown(LEAVE_WAIT).await;
     }
 
-    /// How many other nodes it sees alive.
+    /// Returns the number of other nodes that this node considers alive.
     pub(crate) fn peers_up(&self) -> usize {
         self.mesh.membership().borrow().nodes.len().saturating_sub(1)
     }
 
-    /// Open sessions; for edges.
+    /// Returns the number of open sessions, or `None` if the node is not an edge.
     pub(crate) fn sessions(&self) -> Option<u64> {
         match &self.component {
             Component::Core(_) | Component::Worker(_) => None,
@@ -159,7 +168,7 @@ impl Node {
         }
     }
 
-    /// The shards that it serves.
+    /// Returns the shards that this node serves.
     pub(crate) fn serves(&self) -> Vec<ShardStatus> {
         let Component::Core(core) = &self.component else { return Vec::new() };
         let status = core.status();
@@ -173,9 +182,9 @@ impl Node {
         served.collect()
     }
 
-    /// Whether all cores that this one sees have lately said that it is dead.
-    fn is_held_dead(&self) -> bool {
-        let says_so = self.mesh.held_dead_by();
+    /// Returns whether all other live cores have recently declared this node dead.
+    fn is_declared_dead(&self) -> bool {
+        let accusers = self.mesh.held_dead_by();
         let membership = self.mesh.membership();
         let living = membership.borrow();
         let mut others = living
@@ -183,21 +192,21 @@ impl Node {
             .keys()
             .filter(|node| node.role == NodeRole::Core && **node != self.id)
             .peekable();
-        others.peek().is_some() && others.all(|node| says_so.contains(node))
+        others.peek().is_some() && others.all(|node| accusers.contains(node))
     }
 
-    /// Why it should get no work, as far as it knows by itself.
+    /// Returns the reasons why the node is not ready, based on its own state.
     pub(crate) fn troubles(&self) -> Vec<String> {
         let mut panicked = self.mesh.panicked();
         panicked.extend(self.services.iter().flat_map(tasks::Tasks::panicked));
         let mut troubles = Vec::new();
         if let Some(why) = self.mesh.outlived() {
-            troubles.push(format!("mesh: every other node refuses this one: {why}"));
+            troubles.push(format!("mesh: every other node rejects this one: {why}"));
         }
         match &self.component {
             Component::Core(core) => {
-                if self.is_held_dead() {
-                    troubles.push("mesh: every other core holds this one for dead".to_owned());
+                if self.is_declared_dead() {
+                    troubles.push("mesh: every other core considers this one dead".to_owned());
                 }
                 let status = core.status();
                 panicked.extend(&status.panicked);
@@ -213,7 +222,7 @@ impl Node {
     }
 }
 
-/// What `/readyz` says of a task that has panicked.
+/// Returns the `/readyz` reason for a task that has panicked.
 pub(crate) fn panic_trouble(task: &str) -> String {
     format!("task {task} has panicked; restart the node")
 }

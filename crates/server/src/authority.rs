@@ -1,5 +1,5 @@
-//! The mesh's certificate authority in a folder: `ca.pem`, which every node trusts, and
-//! `ca.key.pem`, which can be any node.
+//! Stores the mesh's certificate authority in a directory: `ca.pem`, which every node trusts, and
+//! `ca.key.pem`, whose holder can impersonate any node.
 
 use std::fs;
 use std::io;
@@ -8,25 +8,25 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use mesh::MeshCa;
 
-/// What every node trusts.
+/// File name of the CA certificate.
 pub const CERT_FILE: &str = "ca.pem";
 const KEY_FILE: &str = "ca.key.pem";
 
-/// The one that is there, or a new one.
+/// Loads the CA from `dir`, or creates one if there is none.
 ///
 /// # Errors
-/// When what is there is none, or the folder cannot be written.
+/// Fails if the existing CA is invalid, or the directory is not writable.
 pub fn load_or_create(dir: &Path) -> anyhow::Result<MeshCa> {
-    // The key is written last: without it there was none yet.
+    // The key is written last, so the CA is complete only if the key exists.
     if dir.join(KEY_FILE).exists() { load(dir) } else { create(dir) }
 }
 
-/// A new one, in the place of what may be there.
+/// Creates a CA, overwriting any existing one.
 ///
 /// # Errors
-/// When the folder cannot be written.
+/// Fails if the directory is not writable.
 pub fn create(dir: &Path) -> anyhow::Result<MeshCa> {
-    let ca = MeshCa::create().context("an authority for the mesh")?;
+    let ca = MeshCa::create().context("cannot create the mesh CA")?;
     let [cert, key] = files(dir);
     for (path, pem) in [(cert, ca.cert_pem()), (key, &ca.key_pem())] {
         write(&path, pem)?;
@@ -34,16 +34,16 @@ pub fn create(dir: &Path) -> anyhow::Result<MeshCa> {
     Ok(ca)
 }
 
-/// The one that is there.
+/// Loads the CA from `dir`.
 ///
 /// # Errors
-/// When there is none, or others may read its key.
+/// Fails if the CA is missing or invalid, or other users can read its key.
 pub fn load(dir: &Path) -> anyhow::Result<MeshCa> {
     let [cert, key] = files(dir);
     let read = |path: &Path| match fs::read_to_string(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             bail!(
-                "no authority in {}: make one with `hearth admin ca init --dir {}`",
+                "no CA in {}: create one with `hearth admin ca init --dir {}`",
                 dir.display(),
                 dir.display()
             )
@@ -52,36 +52,36 @@ pub fn load(dir: &Path) -> anyhow::Result<MeshCa> {
     };
     let pems = (read(&cert)?, read(&key)?);
     refuse_exposed(&key)?;
-    MeshCa::load(&pems.0, &pems.1).with_context(|| format!("the authority in {}", dir.display()))
+    MeshCa::load(&pems.0, &pems.1).with_context(|| format!("invalid CA in {}", dir.display()))
 }
 
-/// Whether there is one, or a part of one.
+/// Returns the path of the first CA file that exists in `dir`, if any.
 pub fn is_there(dir: &Path) -> Option<PathBuf> {
     files(dir).into_iter().find(|path| path.exists())
 }
 
-/// The certificate and the key.
+/// Returns the paths of the certificate and the key.
 pub fn files(dir: &Path) -> [PathBuf; 2] {
     [CERT_FILE, KEY_FILE].map(|file| dir.join(file))
 }
 
-/// Whole, and for its owner alone.
+/// Writes a PEM file atomically, readable only by its owner.
 ///
 /// # Errors
-/// When the folder cannot be written.
+/// Fails if the directory is not writable.
 pub fn write(path: &Path, pem: &str) -> anyhow::Result<()> {
     auth::private::replace(path, pem.as_bytes())
         .with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// A private key is nobody else's.
+/// Checks that only its owner can read a private key.
 ///
 /// # Errors
-/// When others may read the file, or it is not there.
+/// Fails if the file is missing or other users can read it.
 pub fn refuse_exposed(key: &Path) -> anyhow::Result<()> {
     let name = key.display();
     if auth::private::is_exposed(key).with_context(|| format!("cannot read {name}"))? {
-        bail!("{name}: others may read this key; run chmod 600 on it");
+        bail!("{name}: this file is readable by other users; run chmod 600 on it");
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! `hearth export`: the log of a zone into Kafka, NATS or a file. It reads the store of a
-//! deployment, or asks the local mesh, whose store is inside its process.
+//! `hearth export`: exports a zone's log to Kafka, NATS or a file. It reads the store of a
+//! deployment directly. The local mesh embeds its store, so there it uses the control API.
 
 mod local;
 
@@ -115,10 +115,11 @@ enum Sasl {
     ScramSha512,
 }
 
-/// Exports until a signal ends it.
+/// Exports until it receives SIGINT or SIGTERM.
 ///
 /// # Errors
-/// When it cannot start, the zone's data may not go there, or the cursors cannot be written.
+/// Fails if the export cannot start, the zone's egress rules forbid the destination, or the cursor
+/// file cannot be written.
 pub fn run(options: Options) -> anyhow::Result<()> {
     cli_io::runtime::wait_for(execute(options))
 }
@@ -158,7 +159,11 @@ async fn deployed(file: &Path, zone: &str, hosts: &[String]) -> anyhow::Result<Z
     let zone = Services::read(config.services.file.as_deref())?.exportable(&world, zone, hosts)?;
     if !zone.regions.contains(&region) {
         let (file, region) = (file.display(), world.region_name(region));
-        bail!("{file}: region {region} is outside zone {}: export from inside it", zone.name);
+        bail!(
+            "{file}: region {region} is outside zone {}: use the configuration of a node in \
+         that zone",
+            zone.name
+        );
     }
     let cluster = store::connect_once(&store::options(&config, &world, region)?, &config).await?;
     Ok(ZoneLog { zone: zone.id, store: cluster.store().await?, world, tasks: Tasks::new("export") })

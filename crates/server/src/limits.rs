@@ -23,7 +23,7 @@ config::section! {
     }
 }
 
-/// The bounds of the nodes and of the store that `hearth up` runs.
+/// The resource limits of the nodes and the store that `hearth up` runs.
 #[derive(Clone)]
 pub(crate) struct UpLimits {
     pub(crate) edge: edge::Limits,
@@ -62,9 +62,9 @@ mod tests {
     }
 
     #[test]
-    fn what_a_file_leaves_out_is_as_edges_and_cores_have_it() {
+    fn omitted_limits_use_the_edge_and_core_defaults() {
         let limits = read("").unwrap();
-        assert!(!limits.edge.count_loopback, "everybody is on it");
+        assert!(!limits.edge.count_loopback, "all local clients use loopback");
         let edge = edge::Limits { count_loopback: true, ..limits.edge };
         assert_eq!(format!("{edge:?}"), format!("{:?}", edge::Limits::default()));
         assert_eq!(format!("{:?}", limits.core), format!("{:?}", core_region::Limits::default()));

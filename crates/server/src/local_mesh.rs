@@ -1,10 +1,10 @@
-//! `hearth up`: the whole mesh on this machine, on the embedded store, over real QUIC and real
+//! `hearth up`: runs the whole mesh on this machine, using the embedded store and real QUIC and TCP
 //! sockets on loopback.
 //!
-//! Every node of the world runs in a runtime of its own ([`node`]), so that killing a node or a
-//! region ([`region`]) drops its tasks and sockets where they stand, as the death of a process
-//! would; what they share is [`resources`]. The other commands reach it through [`control`] and find
-//! it by what [`data`] keeps.
+//! Each node has its own runtime ([`node`]), so killing a node or a region ([`region`]) drops its
+//! tasks and sockets abruptly, like a process crash. The state that nodes share is in
+//! [`resources`]. Other commands locate the mesh through the files in [`data`] and operate it
+//! through [`control`].
 
 mod banner;
 mod certificates;
@@ -38,7 +38,7 @@ use crate::assembly::{Node, panic_trouble};
 use crate::limits::UpLimits;
 use crate::services::Services;
 
-/// How long the shards may take to find their owners at the start.
+/// Timeout for all shards to get an owner at startup.
 const SERVING_WAIT: Duration = Duration::from_secs(60);
 
 /// Run a complete multi-region mesh on this machine, using the embedded store
@@ -90,20 +90,21 @@ pub struct Options {
     supervised: bool,
 }
 
-/// The mesh that runs.
+/// The running local mesh.
 struct LocalWorld {
     resources: Arc<Resources>,
     regions: Vec<Arc<Region>>,
 }
 
-/// Runs until Ctrl-C, SIGTERM, or the end of its terminal.
+/// Runs the mesh until Ctrl-C, SIGTERM, or its terminal closes.
 ///
 /// # Errors
-/// When it cannot start.
+/// Fails if the mesh cannot start.
 pub fn run(options: Options) -> anyhow::Result<()> {
     let control =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    // Before anything is touched. From here on a signal ends it in order, also while it starts.
+    // Install the handlers before changing anything, so that a signal causes a graceful shutdown
+    // even during startup.
     let mut signals = control.block_on(async { Signals::listen() }).context("signals")?;
     if options.supervised {
         cli_io::interrupt::terminate_when_stdin_closes()?;
@@ -146,11 +147,11 @@ pub fn run(options: Options) -> anyhow::Result<()> {
 }
 
 fn zone_and_server(text: &str) -> Result<(String, String), String> {
-    let (zone, server) = text.split_once('=').ok_or("is not of the form ZONE=HOST:PORT")?;
+    let (zone, server) = text.split_once('=').ok_or("expected ZONE=HOST:PORT")?;
     Ok((zone.to_owned(), server.to_owned()))
 }
 
-/// Tells what was not as it should be; that a replica is new is no news.
+/// Prints the problems found while opening the store. A newly created replica is not reported.
 fn print_recovery_findings(report: &OpenReport) {
     for region in &report.regions {
         for finding in region.findings.iter().filter(|finding| **finding != Finding::Created) {
@@ -159,7 +160,8 @@ fn print_recovery_findings(report: &OpenReport) {
     }
 }
 
-/// From the start of its nodes to the signal that ends it.
+/// Starts the control API and the admin listeners, announces the mesh when it is ready, and waits
+/// for a shutdown signal.
 async fn serve(
     mesh: &Arc<LocalWorld>,
     data: &Data,
@@ -172,7 +174,8 @@ async fn serve(
     let listener =
         sockets.listen(bind).await.with_context(|| format!("cannot listen on {bind}"))?;
     let mut secret = [0; 16];
-    getrandom::fill(&mut secret).map_err(|error| anyhow::anyhow!("no randomness: {error}"))?;
+    getrandom::fill(&mut secret)
+        .map_err(|error| anyhow::anyhow!("cannot generate random bytes: {error}"))?;
     let token = format!("{:032x}", u128::from_be_bytes(secret));
     let router = control::router(Arc::clone(mesh), token.clone());
     tasks.spawn("control", admin::serve(listener, router, tasks.stopping()));
@@ -208,7 +211,7 @@ async fn serve(
     };
     local
         .publish(data.dir())
-        .with_context(|| format!("cannot write into {}", data.dir().display()))?;
+        .with_context(|| format!("cannot write to {}", data.dir().display()))?;
     if options.json {
         out::json(&ready(&local))?;
     } else {
@@ -216,7 +219,7 @@ async fn serve(
     }
     signals.next().await;
     if !options.json {
-        out::note("ending: sessions leave, shards are written to their end");
+        out::note("shutting down: closing sessions and flushing shards");
     }
     local.retract(data.dir())?;
     tasks.begin_stop();
@@ -253,8 +256,8 @@ impl LocalWorld {
         Self { resources, regions }
     }
 
-    /// Ends all nodes in order: the edges of all regions first, because any core may owe them an
-    /// answer.
+    /// Stops all nodes gracefully. The edges of all regions stop first, because they may be waiting
+    /// for a response from any core.
     async fn stop(&self) -> anyhow::Result<()> {
         for region in &self.regions {
             region.forget();
@@ -284,17 +287,18 @@ impl LocalWorld {
         found.cloned().with_context(|| format!("no node {node}; this mesh has: {}", known()))
     }
 
-    /// One that runs, if possible in such a region.
+    /// Returns a running core, preferring regions that satisfy `is_best`.
     fn running_core(&self, is_best: impl Fn(&Region) -> bool) -> anyhow::Result<Node> {
         let (best, others): (Vec<_>, Vec<_>) =
             self.regions.iter().partition(|region| is_best(region));
         best.into_iter()
             .chain(others)
             .find_map(|region| region.running_core())
-            .context("no core runs")
+            .context("no core is running")
     }
 
-    /// One of another region that shares a zone with this one, which may be lost.
+    /// Returns a running core, preferring another region that shares a zone with `region`, which
+    /// may be down.
     fn core_in_peer_region(&self, region: RegionId) -> anyhow::Result<Node> {
         let zones = || self.resources.world.zones_of(region);
         self.running_core(|other| {
@@ -312,7 +316,7 @@ impl LocalWorld {
         tenants.collect()
     }
 
-    /// Until every shard of the world has an owner.
+    /// Waits until every shard has an owner.
     async fn wait_until_served(&self) -> anyhow::Result<()> {
         let wanted = self.resources.world.all_shards().len();
         let begun = Instant::now();
@@ -324,7 +328,7 @@ impl LocalWorld {
             }
             if begun.elapsed() > SERVING_WAIT {
                 bail!(
-                    "only {served} of {wanted} shards found an owner within {} s",
+                    "only {served} of {wanted} shards had an owner after {} s",
                     SERVING_WAIT.as_secs()
                 );
             }

@@ -1,26 +1,26 @@
-//! `hearth core`, `edge` and `worker`: one node of a real deployment, alone in its process.
+//! `hearth core`, `edge` and `worker`: one node of a deployment, in its own process.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`config`] | the file that it is started with |
-//! | [`context`] | what that file leads to: the world, the addresses, the certificate |
-//! | [`store`] | a core's cluster: found, checked, watched |
-//! | [`store_credentials`] | by what a core and its cluster prove who they are |
-//! | [`outages`] | regions, datacenters and redundancy that are lost |
-//! | [`peers`] | looks the names of the other nodes up, again and again |
-//! | [`lifecycle`] | whether it starts, serves, drains or ends |
+//! | [`config`] | the node's configuration file |
+//! | [`context`] | the files that it refers to: the world, the addresses and the certificate |
+//! | [`store`] | connects to, validates and monitors the store cluster |
+//! | [`store_credentials`] | the password and TLS files for the store |
+//! | [`outages`] | detects lost regions, datacenters and store redundancy |
+//! | [`peers`] | periodically resolves the addresses of other nodes |
+//! | [`lifecycle`] | the node's state: starting, serving, draining or shutting down |
 //! | [`status`] | `/readyz` and `/status` |
-//! | [`operator`] | orders of operators |
-//! | [`console`], [`reports`] | the whole mesh as this node shows it, and how it asks the others |
-//! | [`origins`] | the web pages that may use an edge |
-//! | [`proxies`] | the proxies that an edge believes |
-//! | [`redis`] | the servers that keep the soft state of an edge's region |
-//! | [`reload`] | what can change while it runs |
-//! | [`tls`] | by what an edge proves its name to clients |
-//! | [`trust`] | the keys by which an edge accepts tokens |
+//! | [`operator`] | admin commands |
+//! | [`console`], [`reports`] | this node's console, and the exchange of reports with other nodes |
+//! | [`origins`] | the web origins allowed to use an edge |
+//! | [`proxies`] | the proxies that an edge trusts |
+//! | [`redis`] | the Redis servers that hold the soft state of an edge's region |
+//! | [`reload`] | applies configuration changes at runtime |
+//! | [`tls`] | the certificate that an edge presents to clients |
+//! | [`trust`] | the keys with which an edge verifies tokens |
 //!
-//! [`crate::assembly`] puts the node itself together, as it does for `hearth up`. The admin
-//! endpoint answers from the first moment, so that a node that waits for its store says so.
+//! [`crate::assembly`] builds the node itself, as it does for `hearth up`. The admin listener
+//! starts first, so that a node can report that it is waiting for its store.
 
 pub(crate) mod config;
 mod console;
@@ -65,7 +65,7 @@ use self::trust::TrustAnchors;
 use crate::assembly::{ComponentPlan, CorePlan, EdgePlan, Node, Plan};
 use crate::services::Services;
 
-/// Tasks that only look may take so long to end.
+/// Shutdown timeout for monitoring tasks, the admin listener and the runtime.
 const END_WAIT: Duration = Duration::from_secs(1);
 
 /// Run a core node, which orders, stores and distributes messages
@@ -104,26 +104,26 @@ pub struct WorkerOptions {
     config: PathBuf,
 }
 
-/// Runs until it is asked to end.
+/// Runs a core until it receives a shutdown signal.
 ///
 /// # Errors
-/// When it cannot start, or was made to end at once.
+/// Fails if the node cannot start, or a second signal forces it to exit.
 pub fn core(options: &CoreOptions) -> anyhow::Result<()> {
     run(Role::Core(CoreConfig::read(&options.config)?))
 }
 
-/// Runs until it is asked to end.
+/// Runs an edge until it receives a shutdown signal.
 ///
 /// # Errors
-/// When it cannot start, or was made to end at once.
+/// Fails if the node cannot start, or a second signal forces it to exit.
 pub fn edge(options: &EdgeOptions) -> anyhow::Result<()> {
     run(Role::Edge(EdgeConfig::read(&options.config)?))
 }
 
-/// Runs until it is asked to end.
+/// Runs a worker until it receives a shutdown signal.
 ///
 /// # Errors
-/// When it cannot start, or was made to end at once.
+/// Fails if the node cannot start, or a second signal forces it to exit.
 pub fn worker(options: &WorkerOptions) -> anyhow::Result<()> {
     let config = CoreConfig::read(&options.config)?;
     if config.services.file.is_none() {
@@ -143,7 +143,7 @@ fn run(role: Role) -> anyhow::Result<()> {
     outcome
 }
 
-/// What runs in this process; cheap to clone.
+/// A handle to the node and the other state of this process. Cheap to clone.
 #[derive(Clone)]
 struct Process {
     shared: Arc<Shared>,
@@ -153,15 +153,15 @@ struct Shared {
     context: NodeContext,
     role: Role,
     addresses: watch::Sender<Arc<Addresses>>,
-    /// Not there while it starts.
+    /// Unset until the node has started.
     node: OnceLock<Node>,
     lifecycle: Lifecycle,
-    /// A core's connection to its store; not there while it starts.
+    /// The store connection of a core or worker. Unset until it is established.
     store: OnceLock<Scylla>,
     health: Arc<Health>,
     outages: Arc<Outages>,
     recorder: Arc<Recorder>,
-    /// An edge's keys.
+    /// An edge's token verification keys.
     trust: Option<TrustAnchors>,
     tasks: Tasks,
 }
@@ -172,30 +172,32 @@ async fn live(role: Role) -> anyhow::Result<()> {
     let admin = process.admin().await?;
     tokio::select! {
         started = process.start() => started?,
-        () = asked_to_stop(&mut signals) => return Ok(()),
+        () = stop_signal(&mut signals) => return Ok(()),
     }
     loop {
         match signals.next().await {
             Signal::Stop => break,
             Signal::Reload => {
                 let process = process.clone();
-                tokio::task::spawn_blocking(move || process.reload()).await.context("a reload")?;
+                tokio::task::spawn_blocking(move || process.reload())
+                    .await
+                    .context("the reload panicked")?;
             }
         }
     }
     tokio::select! {
         () = process.end() => {}
-        () = asked_to_stop(&mut signals) => bail!("asked twice to end: ended at once, with nothing handed over"),
+        () = stop_signal(&mut signals) => bail!("received a second shutdown signal: exiting immediately without completing the handover"),
     }
     if let Some(store) = process.shared.store.get() {
         store.close();
     }
     admin.stop(END_WAIT).await;
-    tracing::info!("ended in order");
+    tracing::info!("shutdown complete");
     Ok(())
 }
 
-async fn asked_to_stop(signals: &mut Signals) {
+async fn stop_signal(signals: &mut Signals) {
     while signals.next().await != Signal::Stop {}
 }
 
@@ -204,7 +206,7 @@ impl Process {
         self.shared.node.get().context("the node is still starting")
     }
 
-    /// Reads everything that can be wrong before anything runs.
+    /// Reads and validates the node's files before anything is started.
     fn new(role: Role) -> anyhow::Result<Self> {
         let context = NodeContext::read(role.common(), role.node_role())?;
         let trust = match &role {
@@ -293,12 +295,12 @@ impl Process {
         }
         shared.lifecycle.begin();
         self.start_reporting(node);
-        self.tell_of_mesh();
+        self.publish_mesh_metrics();
         tracing::info!(node = %context.name, id = %context.node, region = %context.region, "started");
         Ok(())
     }
 
-    /// Waits for its store.
+    /// Builds the plan for a core or worker. Waits for the store to become available.
     async fn core_plan(&self, config: &CoreConfig) -> anyhow::Result<CorePlan> {
         let (shared, context) = (&self.shared, &self.shared.context);
         let services = Services::read(config.services.file.as_deref())?;
@@ -324,20 +326,21 @@ impl Process {
         Ok(CorePlan { store, limits: config.limits.clone(), services })
     }
 
-    /// What dashboards compare over all nodes: the world, and when certificates end.
-    fn tell_of_mesh(&self) {
+    /// Publishes the gauges that dashboards compare across nodes: the world digest and the
+    /// certificate expiry time.
+    fn publish_mesh_metrics(&self) {
         let Some(node) = self.shared.node.get() else { return };
         let digest = format!("{:016x}", node.mesh.world().digest);
         metrics::gauge!("hearth_world_info", "digest" => digest).set(1.0);
-        #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 fit")]
+        #[expect(clippy::cast_precision_loss, reason = "Unix seconds fit in an f64")]
         let ends_at = node.mesh.certificate_ends_at() as f64;
         metrics::gauge!("hearth_certificate_ends_seconds").set(ends_at);
     }
 
     fn edge_plan(&self, config: &EdgeConfig) -> anyhow::Result<EdgePlan> {
         let shared = &self.shared;
-        let url = shared.context.own.url.clone().context("an edge of nodes.toml has a url")?;
-        let trust = shared.trust.as_ref().context("an edge has keys")?;
+        let url = shared.context.own.url.clone().context("this edge has no url in nodes.toml")?;
+        let trust = shared.trust.as_ref().context("this edge has no token keys")?;
         let addresses = shared.addresses.subscribe();
         let (more, known) = (config.edge.origins.clone(), shared.addresses.subscribe());
         let options = edge::EdgeOptions {
@@ -370,19 +373,19 @@ impl Process {
         })
     }
 
-    /// Hands over what it has, within a bound, and ends the node.
+    /// Drains the node, with a timeout, and then stops it.
     async fn end(&self) {
         let shared = &self.shared;
         let Some(node) = shared.node.get() else { return };
         let bounds = &shared.role.common().shutdown;
         shared.lifecycle.end();
-        tracing::info!(within_s = bounds.drain_seconds, "ending: handing over");
+        tracing::info!(within_s = bounds.drain_seconds, "shutting down, draining");
         let drain = node.drain(shared.role.spread());
         if tokio::time::timeout(Duration::from_secs(bounds.drain_seconds), drain).await.is_err() {
             tracing::warn!(
                 shards = node.serves().len(),
                 sessions = node.sessions(),
-                "not all was taken over in time"
+                "drain timed out"
             );
         }
         shared.tasks.stop(END_WAIT).await;

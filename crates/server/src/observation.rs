@@ -1,4 +1,5 @@
-//! Shows a running node to its [`Recorder`], in a process of its own and in `hearth up` alike.
+//! Feeds observations of a running node to its [`Recorder`], both in a deployment and in
+//! `hearth up`.
 
 use std::time::Duration;
 
@@ -10,13 +11,14 @@ use tokio::time::{Instant, timeout};
 
 use crate::assembly::{Component, Node};
 
-/// Takeovers follow a change of members within this time.
+/// Time after a membership change during which takeovers are expected.
 const UNSETTLED: Duration = Duration::from_secs(5);
-/// Between two looks during that time, so that the timeline has their order right.
+/// Observation interval during that time. It is short so that the timeline shows takeovers in the
+/// right order.
 const UNSETTLED_INTERVAL_MS: u64 = 100;
 const INTERVAL_MS: u64 = 1_000;
 
-/// Looks at the node for as long as its mesh runs.
+/// Observes the node periodically until its mesh stops.
 pub(crate) async fn record(
     node: &Node,
     recorder: &Recorder,
@@ -28,7 +30,7 @@ pub(crate) async fn record(
         recorder.observe(observe(Some(node), health()), unix_ms());
         let interval_ms =
             if changed.elapsed() < UNSETTLED { UNSETTLED_INTERVAL_MS } else { INTERVAL_MS };
-        // On the full second, so that the samples of all nodes cover the same time.
+        // Align to the wall clock, so that the samples of all nodes cover the same intervals.
         let pause = Duration::from_millis(interval_ms - unix_ms() % interval_ms);
         match timeout(pause, membership.changed()).await {
             Ok(Ok(())) => changed = Instant::now(),
@@ -38,7 +40,7 @@ pub(crate) async fn record(
     }
 }
 
-/// `node` is none while it starts.
+/// Returns the node's current state. `node` is `None` during startup.
 pub(crate) fn observe(node: Option<&Node>, (state, readiness): (State, Readiness)) -> Observation {
     let (version, Readiness { ready, reasons }) = (env!("CARGO_PKG_VERSION").into(), readiness);
     let mut now = Observation { version, state, ready, reasons, ..Observation::default() };
@@ -55,7 +57,7 @@ pub(crate) fn observe(node: Option<&Node>, (state, readiness): (State, Readiness
     now
 }
 
-/// Of an edge.
+/// Returns the presence counts, or `None` if the node is not an edge.
 pub(crate) fn presence(node: &Node) -> Option<Presence> {
     let Component::Edge(edge) = &node.component else { return None };
     let [online, away, dnd] = edge.presence_counts();

@@ -1,10 +1,9 @@
-//! `hearth admin schema`: the keyspaces and tables of the store, and whether the cluster is as it
-//! must be.
+//! `hearth admin schema`: plans, applies and checks the store's keyspaces and tables.
 
 use std::fs;
 use std::path::PathBuf;
 
-use ::store::scylla::schema::{Step, Wrong};
+use ::store::scylla::schema::{SchemaIssue, Step};
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use cli_io::out;
@@ -48,10 +47,10 @@ struct Common {
     json: bool,
 }
 
-/// Does it.
+/// Runs the subcommand.
 ///
 /// # Errors
-/// When the cluster does not answer, or is not as it must be.
+/// Fails if the cluster does not respond or the check finds a problem.
 pub fn run(options: Options) -> anyhow::Result<()> {
     cli_io::runtime::wait_for(execute(options))
 }
@@ -61,9 +60,9 @@ async fn execute(options: Options) -> anyhow::Result<()> {
     let config = CoreConfig::read(&common.config)?;
     let who = &config.common.who;
     let file = who.world.display();
-    let text =
-        fs::read_to_string(&who.world).with_context(|| format!("cannot read the world {file}"))?;
-    let world = World::parse(&text).map_err(|mistakes| anyhow::anyhow!("{file}: {mistakes}"))?;
+    let text = fs::read_to_string(&who.world)
+        .with_context(|| format!("cannot read the world file {file}"))?;
+    let world = World::parse(&text).map_err(|errors| anyhow::anyhow!("{file}: {errors}"))?;
     let region = world
         .node_named(&who.node)
         .with_context(|| format!("{}: node", common.config.display()))?
@@ -76,7 +75,7 @@ async fn execute(options: Options) -> anyhow::Result<()> {
         Verb::Apply(_) => {
             let done = schema.apply().await?;
             if done.is_empty() && !common.json {
-                out::line("nothing is missing")?;
+                out::line("the schema is up to date")?;
             }
             steps(&world, &done, common.json)
         }
@@ -99,17 +98,17 @@ fn steps(world: &World, steps: &[Step], json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn verdict(wrong: &[Wrong], json: bool) -> anyhow::Result<()> {
-    for Wrong { what, cure } in wrong {
+fn verdict(wrong: &[SchemaIssue], json: bool) -> anyhow::Result<()> {
+    for SchemaIssue { what, hint } in wrong {
         if json {
-            out::json(&json!({ "what": what, "cure": cure }))?;
+            out::json(&json!({ "what": what, "cure": hint }))?;
         } else {
-            out::note(format_args!("{what}: {cure}"));
+            out::note(format_args!("{what}: {hint}"));
         }
     }
     match wrong.len() {
         0 if json => Ok(()),
-        0 => Ok(out::line("the store is as it must be")?),
-        n => bail!("the store is not as it must be: {n} thing{}", if n == 1 { "" } else { "s" }),
+        0 => Ok(out::line("the store check passed")?),
+        n => bail!("the store check failed: {n} problem{}", if n == 1 { "" } else { "s" }),
     }
 }

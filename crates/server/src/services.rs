@@ -1,4 +1,5 @@
-//! `services.toml`, and the services that it starts in a node. Only this file knows them all.
+//! Reads `services.toml` and starts the enabled services on a node. This is the only module that
+//! depends on all of them.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -11,7 +12,7 @@ use futures_util::future::LocalBoxFuture;
 use mesh::Mesh;
 use net::Net;
 use service::Consumers;
-use service::{Egress, Service, Site, SiteOptions, StartError};
+use service::{Egress, Service, ServiceContext, ServiceContextOptions, StartError};
 use store::Store;
 use topology::World;
 use topology::world::Zone;
@@ -36,23 +37,27 @@ config::section! {
     }
 }
 
-type Start = Box<dyn FnOnce(Site) -> LocalBoxFuture<'static, Result<Service, StartError>>>;
+type Start =
+    Box<dyn FnOnce(ServiceContext) -> LocalBoxFuture<'static, Result<Service, StartError>>>;
 
 impl Services {
-    /// Without a file: no service.
+    /// Reads the configuration. Without a file, no service is enabled.
     ///
     /// # Errors
-    /// When it cannot be read, with the line.
+    /// Fails if the file is unreadable or invalid.
     pub(crate) fn read(path: Option<&Path>) -> anyhow::Result<Self> {
         let Some(path) = path else { return Ok(Self::default()) };
         let services: Self = config::load(path, |root| root.read())?;
         Ok(Self { config_dir: path.parent().unwrap_or(path).to_owned(), ..services })
     }
 
-    /// For `hearth up`: every service runs, and users' URLs may lead to this machine.
+    /// Applies the defaults of `hearth up`: all services are enabled, and user-supplied URLs may
+    /// point to loopback.
     pub(crate) fn with_defaults(mut self) -> Self {
-        let loopback =
-            ["127.0.0.0/8".parse().expect("a network"), IpAddr::from(Ipv6Addr::LOCALHOST).into()];
+        let loopback = [
+            "127.0.0.0/8".parse().expect("the literal is a valid network"),
+            IpAddr::from(Ipv6Addr::LOCALHOST).into(),
+        ];
         self.egress.allow.get_or_insert(loopback.into());
         self.push.get_or_insert_default();
         self.search.get_or_insert_default();
@@ -62,43 +67,53 @@ impl Services {
         self
     }
 
-    /// For a core of `hearth up`. A region needs one search index, and its first core keeps it.
+    /// Returns the configuration for one core of `hearth up`. Each region needs one search index,
+    /// so only its first core runs search.
     pub(crate) fn of_local_core(&self, dir: PathBuf, is_first: bool) -> Self {
         Self { dir: Some(dir), search: self.search.clone().filter(|_| is_first), ..self.clone() }
     }
 
-    /// Tells other nodes which services they find here.
+    /// Advertises the enabled services to other nodes.
     pub(crate) fn offer(&self, features: &mut Features) {
         self.enabled().for_each(|(name, _)| features.offer(name));
     }
 
-    /// Starts them and answers their calls. The caller runs their consumers, and stops the site's tasks.
+    /// Starts the enabled services and their request handlers. The caller must run the returned
+    /// consumers and stop the context's tasks.
     ///
     /// # Errors
-    /// When a section is wrong.
+    /// Fails if a section is invalid.
     pub(crate) async fn start(
         self,
         world: Arc<World>,
         mesh: Mesh,
         store: Arc<dyn Store>,
         net: Arc<dyn Net>,
-    ) -> anyhow::Result<(Site, Consumers)> {
+    ) -> anyhow::Result<(ServiceContext, Consumers)> {
         let config_dir = self.config_dir.clone();
         let egress = Egress::new(self.egress.clone(), &config_dir, &world, net.clone())
             .context("[egress]")?;
         let dir = config_dir.join(self.dir.as_deref().unwrap_or(Path::new("services")));
-        let site = Site::new(SiteOptions { world, mesh, store, net, egress, dir, config_dir });
+        let context = ServiceContext::new(ServiceContextOptions {
+            world,
+            mesh,
+            store,
+            net,
+            egress,
+            dir,
+            config_dir,
+        });
         let (mut consumers, mut handlers) = (Consumers::new(), HashMap::new());
         for (name, start) in self.enabled() {
-            let service = start(site.clone()).await.with_context(|| format!("[{name}]"))?;
+            let service = start(context.clone()).await.with_context(|| format!("[{name}]"))?;
             consumers = consumers.and(service.consumers);
             handlers.extend(service.handler.map(|handler| (name, handler)));
         }
-        service::server::start(&site, handlers);
-        Ok((site, consumers))
+        service::server::start(&context, handlers);
+        Ok((context, consumers))
     }
 
-    /// The zone of this name, if its data may go to all these hosts.
+    /// Returns the named zone if its egress rules allow all of `hosts`.
     pub(crate) fn exportable<'a>(
         &self,
         world: &'a World,
@@ -107,7 +122,7 @@ impl Services {
     ) -> anyhow::Result<&'a Zone> {
         let zone = world.zone_by_name(name).with_context(|| {
             let known: Vec<_> = world.zones.iter().map(|zone| zone.name.as_str()).collect();
-            format!("no zone {name:?}; there are: {}", known.join(", "))
+            format!("no zone {name:?}; known zones: {}", known.join(", "))
         })?;
         let egress =
             Egress::new(self.egress.clone(), &self.config_dir, world, Arc::new(net::OsNet))
@@ -132,12 +147,12 @@ impl Services {
     }
 }
 
-fn bind<C: 'static, F>(config: Option<C>, start: fn(Site, C) -> F) -> Option<Start>
+fn bind<C: 'static, F>(config: Option<C>, start: fn(ServiceContext, C) -> F) -> Option<Start>
 where
     F: Future<Output = Result<Service, StartError>> + 'static,
 {
     let config = config?;
-    Some(Box::new(move |site| start(site, config).boxed_local()))
+    Some(Box::new(move |context| start(context, config).boxed_local()))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `/status`: one shape for a node, in a process of its own and in `hearth up`.
+//! The `/status` response, which has the same format in a deployment and in `hearth up`.
 
 use std::collections::BTreeMap;
 
@@ -12,46 +12,46 @@ use wire::{NodeId, NodeRole};
 
 use crate::assembly::{Component, Node};
 
-/// `GET /status`.
+/// The body of `GET /status`.
 #[derive(Debug, Serialize)]
 pub(crate) struct Status {
-    /// What people call it, such as `eu-west/core/1`.
+    /// The display name, such as `eu-west/core/1`.
     node: String,
-    /// What it is called inside, such as `r1/core/1`.
+    /// The internal ID, such as `r1/core/1`.
     id: String,
     region: String,
     role: NodeRole,
     version: &'static str,
-    /// Of its world, as other nodes compare it.
+    /// The digest of the node's world, which other nodes compare with their own.
     world: String,
     state: State,
-    /// Whether it gives away what it has, or has done so.
+    /// Whether the node is draining, drained or shutting down.
     draining: bool,
     ready: bool,
     reasons: Vec<String>,
     /// Other nodes that are alive.
     peers_up: Vec<Peer>,
-    /// Nodes of `nodes.toml` that are not.
+    /// The nodes in `nodes.toml` that are not alive.
     pub(crate) peers_missing: Vec<String>,
-    /// Every shard that it serves or may have to serve; for cores.
+    /// All shards that the node serves or may have to serve. Cores only.
     #[serde(skip_serializing_if = "Option::is_none")]
     shards: Option<Vec<Shard>>,
-    /// What does not work in its store; for cores.
+    /// Current problems with the store. Not reported by deployed edges.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) store_troubles: Option<Vec<String>>,
-    /// The single-region shards of other regions that it replicates; for cores.
+    /// The single-region shards of other regions that the node replicates. Cores only.
     #[serde(skip_serializing_if = "Option::is_none")]
     replication: Option<Vec<Replica>>,
-    /// By consumer, the shards on which it runs here; for workers.
+    /// For each consumer, the shards on which it runs here. Workers only.
     #[serde(skip_serializing_if = "Option::is_none")]
     leases: Option<BTreeMap<&'static str, Vec<String>>>,
-    /// Open sessions; for edges.
+    /// Number of open sessions. Edges only.
     #[serde(skip_serializing_if = "Option::is_none")]
     sessions: Option<u64>,
-    /// What it leaves undone, because it is late with its work; for edges.
+    /// The kinds of work that the node is shedding because it is overloaded. Edges only.
     #[serde(skip_serializing_if = "Option::is_none")]
     shed: Option<Vec<&'static str>>,
-    /// The shards that it has asked so far; for edges.
+    /// The shards to which the node has sent requests so far. Edges only.
     #[serde(skip_serializing_if = "Option::is_none")]
     links: Option<Vec<Link>>,
 }
@@ -60,10 +60,10 @@ pub(crate) struct Status {
 struct Peer {
     node: String,
     draining: bool,
-    /// Names, with commas between; numbers of features that this program does not know.
+    /// Comma-separated feature names. Features unknown to this version appear as numbers.
     #[serde(skip_serializing_if = "Option::is_none")]
     features: Option<String>,
-    /// Its round trip, if there is a direct link.
+    /// The round-trip time, if there is a direct link.
     #[serde(skip_serializing_if = "Option::is_none")]
     rtt_ms: Option<f64>,
 }
@@ -73,18 +73,18 @@ struct Shard {
     shard: String,
     /// `starting`, `elsewhere`, `claiming`, `serving` or `handing-over`.
     stage: &'static str,
-    /// Who serves it, as far as this core knows.
+    /// The current owner, as far as this core knows.
     owner: Option<String>,
-    /// The last term in which this core served it; 0 if it never did.
+    /// The last epoch in which this core served the shard, or 0 if it never has.
     epoch: u64,
-    /// The highest slot that this core has acknowledged; none when nothing was.
+    /// The highest slot that this core has acknowledged, or `None` if there is none yet.
     committed: Option<u64>,
-    /// The highest slot that it has projected.
+    /// The highest slot that this core has projected.
     projected: Option<u64>,
-    /// What it leaves undone there, because requests wait too long.
+    /// The kinds of work being shed because requests are queued for too long.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     shed: Vec<&'static str>,
-    /// Lost regions that still hold what is to be salvaged of it.
+    /// Number of forks whose stranded changes have yet to be salvaged from a lost region.
     #[serde(skip_serializing_if = "is_zero")]
     forks: usize,
 }
@@ -92,9 +92,10 @@ struct Shard {
 #[derive(Debug, Serialize)]
 struct Replica {
     shard: String,
-    /// Acknowledged frames that are not here yet, or not projected.
+    /// Number of acknowledged frames that have not yet been replicated and projected here.
     lag_frames: u64,
-    /// When the last one that is here was ordered, milliseconds since 1970; none: none so far.
+    /// Time at which the latest replicated frame was sequenced, in Unix milliseconds. `None` if
+    /// there is none yet.
     last_ts_ms: Option<u64>,
 }
 
@@ -102,14 +103,15 @@ struct Replica {
 struct Link {
     shard: String,
     owner: Option<String>,
-    /// Requests without an answer.
+    /// Number of requests awaiting a response.
     pending: usize,
-    /// Conversations watched.
+    /// Number of watched conversations.
     watched: usize,
 }
 
 impl Status {
-    /// `node` is none while it does not run. The caller adds missing peers and store troubles.
+    /// Builds the status. `node` is `None` if the node is not running. The caller fills in
+    /// `peers_missing` and `store_troubles`.
     pub(crate) fn of(
         world: &World,
         id: &NodeId,
@@ -195,7 +197,7 @@ fn links(world: &World, node: &Node) -> Option<Vec<Link>> {
     Some(links.collect())
 }
 
-/// Of the world as the node tells it to others, or will.
+/// Returns the world digest that the node advertises, or will advertise once it has started.
 fn digest(node: Option<&Node>, world: &World) -> u64 {
     node.map_or_else(|| world.claim(), |node| node.mesh.world()).digest
 }
@@ -209,7 +211,7 @@ fn names(shed: &[Work]) -> Vec<&'static str> {
     shed.iter().map(|work| work.name()).collect()
 }
 
-/// A core that serves a shard does not replicate it.
+/// Returns a core's replication progress, excluding the shards that it serves itself.
 fn replication(node: &Node) -> Option<Vec<Replica>> {
     let Component::Core(core) = &node.component else { return None };
     let followers = core.status().followers.into_iter().filter(|follower| !follower.serves);
@@ -221,7 +223,7 @@ fn replication(node: &Node) -> Option<Vec<Replica>> {
     Some(followers.collect())
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "what serde asks for")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn is_zero(count: &usize) -> bool {
     *count == 0
 }

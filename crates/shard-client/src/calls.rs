@@ -1,5 +1,5 @@
-//! Calls a service at the nearest node of the tenant's zone that runs it. A call has a channel of its
-//! own. Once it is sent it is never repeated: it may have had its effect.
+//! Calls a service on the nearest node of the tenant's zone that runs it. Each call uses its own
+//! channel. A call that has been sent is never retried, because it may have taken effect.
 
 use std::time::Duration;
 
@@ -13,20 +13,21 @@ use wire::service::CallHead;
 use wire::stream::{CallFrame, Purpose};
 use wire::{ErrorCode, NodeId, NodeRole, RegionId};
 
-/// The longest chunk of a body.
+/// Maximum size of a body chunk in bytes.
 pub const CHUNK_BYTES: usize = 256 * 1024;
-/// After this the next node is tried.
+/// Timeout for opening a channel, after which the next node is tried.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
-/// A call waits so long for a link: this node may have started just now.
+/// Timeout for finding a usable link. A call waits for one because this node may have only just
+/// started.
 const LINK_TIMEOUT: Duration = Duration::from_secs(3);
 const LINK_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The longest wait for one frame.
+/// Timeout for sending or receiving one frame.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The body of a call or of a reply. An error ends it before it is complete.
+/// The streamed body of a call or reply. An error ends the stream early.
 pub type Body = BoxStream<'static, Result<Bytes, Refusal>>;
 
-/// A body that is in memory.
+/// Creates a body from bytes in memory.
 pub fn body(bytes: impl Into<Bytes>) -> Body {
     stream::iter([Ok(bytes.into())]).boxed()
 }
@@ -34,12 +35,12 @@ pub fn body(bytes: impl Into<Bytes>) -> Body {
 /// Reads a body into memory.
 ///
 /// # Errors
-/// `too_large` past `bytes_max`; or the body's own.
+/// Returns `too_large` if the body exceeds `bytes_max`, or the error of the body stream.
 pub async fn read(body: &mut Body, bytes_max: usize) -> Result<Bytes, Refusal> {
     let mut whole = BytesMut::new();
     while let Some(chunk) = body.try_next().await? {
         if whole.len() + chunk.len() > bytes_max {
-            let message = format!("the body is over {bytes_max} bytes");
+            let message = format!("the body exceeds {bytes_max} bytes");
             return Err(Refusal::new(ErrorCode::TooLarge, message));
         }
         whole.extend_from_slice(&chunk);
@@ -47,25 +48,25 @@ pub async fn read(body: &mut Body, bytes_max: usize) -> Result<Bytes, Refusal> {
     Ok(whole.freeze())
 }
 
-/// What a service answers.
+/// The response of a service.
 pub struct Response {
     pub status: u16,
     pub headers: Vec<(String, String)>,
     pub body: Body,
 }
 
-/// Whether a living node is known to run the service.
+/// Returns whether any live node is known to run the service.
 #[must_use]
 pub fn is_offered(mesh: &Mesh, service: &str) -> bool {
     let members = mesh.membership().borrow().clone();
     members.nodes.keys().any(|node| mesh.offers(node, service) == Some(true))
 }
 
-/// Calls a service. Dropped, the call may still have its effect.
+/// Calls a service. The call may still take effect if the future is dropped.
 ///
 /// # Errors
-/// The service's refusal. `not_found` when no node runs it. `home_unavailable` when the
-/// outcome is unknown.
+/// Returns the service's error, `not_found` if no node runs the service, or `home_unavailable` if
+/// the outcome is unknown.
 pub async fn call(
     world: &World,
     mesh: &Mesh,
@@ -73,7 +74,8 @@ pub async fn call(
     body: Body,
 ) -> Result<Response, Refusal> {
     let mut chunks = Chunks::new(body);
-    // Before the call, so that a client who drips a small body holds nothing at the service.
+    // Read the first chunk before opening the call, so that a client that sends a small body slowly
+    // holds no resources at the service.
     let first = chunks.next_frame().await?;
     let (mut sender, mut receiver) = open(world, mesh, &head).await?.split();
     send(&mut sender, &CallFrame::Call(Box::new(head))).await?;
@@ -94,7 +96,8 @@ pub async fn call(
     Ok(Response { status, headers, body: self::body(bytes).chain(rest).boxed() })
 }
 
-/// Cuts a body into chunks. The first is sent unasked, each other one for a [`CallFrame::Next`].
+/// Splits a body into chunks. The first chunk is sent immediately, and each further chunk in
+/// response to a [`CallFrame::Next`].
 pub struct Chunks {
     body: stream::Fuse<Body>,
     buffer: BytesMut,
@@ -106,10 +109,10 @@ impl Chunks {
         Self { body: body.fuse(), buffer: BytesMut::new() }
     }
 
-    /// Cancel safe.
+    /// Returns the next chunk as a frame. Cancel safe.
     ///
     /// # Errors
-    /// The body's own.
+    /// Returns the error of the body stream.
     pub async fn next_frame(&mut self) -> Result<CallFrame, Refusal> {
         while self.buffer.len() <= CHUNK_BYTES
             && let Some(bytes) = self.body.try_next().await?
@@ -128,7 +131,7 @@ async fn open(world: &World, mesh: &Mesh, head: &CallHead) -> Result<Channel, Re
     let deadline = Instant::now() + LINK_TIMEOUT;
     while Instant::now() < deadline {
         let Some(nodes) = candidates(mesh, &regions, &head.service) else {
-            let message = format!("no node of this tenant's zone runs \"{}\"", head.service);
+            let message = format!("no node in this tenant's zone runs \"{}\"", head.service);
             return Err(Refusal::new(ErrorCode::NotFound, message));
         };
         for node in &nodes {
@@ -142,8 +145,8 @@ async fn open(world: &World, mesh: &Mesh, head: &CallHead) -> Result<Channel, Re
     Err(unavailable())
 }
 
-/// The nodes to try now: those with a healthy link first, then the nearest. None: every node of
-/// these regions has said that it does not run the service.
+/// Returns the nodes to try: those with a healthy link first, then by distance. Returns `None` if
+/// every node in these regions has announced that it does not run the service.
 fn candidates(mesh: &Mesh, regions: &[RegionId], service: &str) -> Option<Vec<NodeId>> {
     let peers = mesh.links().into_iter().map(|it| (it.peer, it.up, it.relayed_via.is_some()));
     let (mut nodes, mut may_run) = (Vec::new(), false);
@@ -164,24 +167,24 @@ fn candidates(mesh: &Mesh, regions: &[RegionId], service: &str) -> Option<Vec<No
 /// Sends a frame of a call.
 ///
 /// # Errors
-/// `home_unavailable` when the channel is broken or stalled.
+/// Returns `home_unavailable` if the channel is broken or stalled.
 pub async fn send(sender: &mut Sender, frame: &CallFrame) -> Result<(), Refusal> {
     let sent = timeout(FRAME_TIMEOUT, sender.send(frame.to_bytes())).await;
     sent.ok().and_then(Result::ok).ok_or_else(unavailable)
 }
 
-/// The next frame of a call. Cancel safe.
+/// Receives the next frame of a call. Cancel safe.
 ///
 /// # Errors
-/// The peer's refusal; `home_unavailable` when the channel is broken or silent.
+/// Returns the peer's error, or `home_unavailable` if the channel is broken or times out.
 pub async fn receive(receiver: &mut Receiver) -> Result<CallFrame, Refusal> {
     timeout(FRAME_TIMEOUT, next_frame(receiver)).await.map_err(|_| unavailable())?
 }
 
-/// The next chunk, and whether it is the last. Cancel safe.
+/// Receives the next chunk and returns it with whether it is the last. Cancel safe.
 ///
 /// # Errors
-/// As [`receive`].
+/// Same as [`receive`].
 pub async fn receive_chunk(receiver: &mut Receiver) -> Result<(Bytes, bool), Refusal> {
     let CallFrame::Chunk { bytes, is_last } = receive(receiver).await? else {
         return Err(unavailable());
@@ -201,5 +204,5 @@ async fn next_frame(receiver: &mut Receiver) -> Result<CallFrame, Refusal> {
 }
 
 fn unavailable() -> Refusal {
-    Refusal::new(ErrorCode::HomeUnavailable, "the service does not answer; try again")
+    Refusal::new(ErrorCode::HomeUnavailable, "the service is not responding; try again")
 }

@@ -1,10 +1,12 @@
-//! A client that sends commands until they are answered: one queue and one stream for each shard.
+//! A client that resends commands until it receives a response. It has one queue and one stream per
+//! shard.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mesh::{Channel, Mesh, Receiver, Sender};
+use parking_lot::Mutex;
 use tasks::{Backoff, Tasks};
 use tokio::sync::{mpsc, oneshot, watch};
 use topology::World;
@@ -17,15 +19,15 @@ use crate::connect;
 use crate::owner_view::OwnerView;
 use crate::pending::Pending;
 
-/// Requests without an answer on one stream.
+/// Maximum number of outstanding requests on one stream.
 const OPEN_MAX: usize = 512;
-/// Bytes of them.
+/// Maximum total size of the outstanding requests on one stream, in bytes.
 const OPEN_BYTES_MAX: usize = 1024 * 1024;
-/// Frames handed to the stream at once.
+/// Number of frames taken from the queue and written to the stream in one batch.
 const FRAMES_PER_FLUSH: usize = 256;
 /// A stream without requests is closed after this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// An owner that owes answers and sends nothing for this long is given up.
+/// The stream is abandoned if requests are outstanding and the owner sends nothing for this long.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A command to the owner of a shard.
@@ -35,41 +37,41 @@ pub struct Request {
     /// The user, or the [`system_actor`].
     pub actor: Actor,
     pub command: MeshCommand,
-    /// Called once, with the answer. A transient refusal is not told: the request is sent again.
-    /// It must not wait.
+    /// Called once with the response, and must not block. A transient error is not reported; the
+    /// request is resent instead.
     pub respond: Respond,
 }
 
 /// See [`Request::respond`].
 type Respond = Box<dyn FnOnce(Response) + Send + Sync>;
 
-/// A request that has no number yet.
+/// A request that has no request id yet.
 struct Queued {
     conversation: ConversationId,
     frame: Box<dyn FnOnce(u64) -> ToOwner + Send + Sync>,
     respond: Respond,
 }
 
-/// What a request came to.
+/// The outcome of a request.
 #[derive(Debug)]
 pub enum Response {
-    /// What it asks for is committed, or cannot be.
+    /// The command was committed or rejected.
     Answered(Result<Answer, Refusal>),
-    /// The conversation is in another shard.
+    /// The conversation has moved to another shard.
     Moved(Home),
 }
 
-/// The actor of what nodes do in no user's name, such as moves.
+/// Returns the actor for operations that nodes perform on behalf of no user, such as moves.
 ///
 /// # Panics
-/// Never: both names are well formed.
+/// Never panics, because both names are valid.
 #[must_use]
 pub fn system_actor() -> Actor {
-    let tenant = TenantId::new("mesh").expect("a tenant's name");
-    Actor { tenant, user: UserId::new("operator").expect("a user's name"), device: None }
+    let tenant = TenantId::new("mesh").expect("valid tenant id");
+    Actor { tenant, user: UserId::new("operator").expect("valid user id"), device: None }
 }
 
-/// Cheap to clone.
+/// Sends requests to shard owners and resends them after an owner change. Cheap to clone.
 #[derive(Clone)]
 pub struct ShardClient {
     shared: Arc<Shared>,
@@ -80,20 +82,21 @@ struct Shared {
     mesh: Mesh,
     views: watch::Receiver<Arc<OwnerView>>,
     tasks: Tasks,
-    /// Whether it sends a request again that was refused for now.
+    /// Whether a request is resent after a transient error.
     retries: bool,
-    /// Unbounded here, bounded by what each consumer has outstanding.
+    /// The channels are unbounded, but each consumer bounds its own outstanding requests.
     queues: Mutex<HashMap<ShardId, mpsc::UnboundedSender<Queued>>>,
 }
 
 impl ShardClient {
-    /// Sends from this node, in its own tasks.
+    /// Creates a client that sends from this node and runs in `tasks`.
     #[must_use]
     pub fn new(world: Arc<World>, mesh: Mesh, tasks: Tasks) -> Self {
         Self::start(world, mesh, tasks, true)
     }
 
-    /// As [`ShardClient::new`], but a transient refusal is an answer. So it delays no other request.
+    /// Like [`ShardClient::new`], but returns a transient error as the response instead of
+    /// retrying, so that it delays no other request.
     #[must_use]
     pub fn without_retries(world: Arc<World>, mesh: Mesh, tasks: Tasks) -> Self {
         Self::start(world, mesh, tasks, false)
@@ -114,26 +117,27 @@ impl ShardClient {
         }
     }
 
-    /// A user's own stream; none when the world does not know the tenant.
+    /// Returns the id of a user's own stream, or `None` if the tenant is unknown.
     #[must_use]
     pub fn user_stream(&self, tenant: &TenantId, user: &UserId) -> Option<ConversationId> {
         self.shared.world.user_stream_id(tenant, user)
     }
 
-    /// The direct conversation of two users; none when the world does not know the tenant.
+    /// Returns the id of the direct conversation of two users, or `None` if the tenant is unknown.
     #[must_use]
     pub fn direct(&self, tenant: &TenantId, a: &UserId, b: &UserId) -> Option<ConversationId> {
         self.shared.world.direct_id(tenant, a, b)
     }
 
-    /// The directory of a tenant under a letter; none when the world does not know the tenant.
+    /// Returns the id of a tenant's user directory for a letter, or `None` if the tenant is
+    /// unknown.
     #[must_use]
     pub fn directory(&self, tenant: &TenantId, letter: char) -> Option<ConversationId> {
         self.shared.world.directory_id(tenant, letter)
     }
 
-    /// Asks the owner of a shard, and waits for as long as it takes. Dropped, the request is on its
-    /// way all the same.
+    /// Sends a command to the owner of a shard and waits for the response, without a timeout.
+    /// Dropping the future does not cancel the request.
     pub async fn ask(
         &self,
         shard: ShardId,
@@ -142,18 +146,18 @@ impl ShardClient {
     ) -> Response {
         let (answer, answered) = oneshot::channel();
         let respond = Box::new(move |response| {
-            // The caller may have gone.
+            // The caller may have dropped the future.
             let _ = answer.send(response);
         });
         self.send(Request { shard, conversation, actor: system_actor(), command, respond });
         match answered.await {
             Ok(response) => response,
-            // The core stops.
+            // The core is shutting down.
             Err(_) => std::future::pending().await,
         }
     }
 
-    /// Takes a request, to be delivered at least once. Never waits.
+    /// Queues a request for at-least-once delivery. Never blocks.
     pub fn send(&self, request: Request) {
         let Request { shard, conversation, actor, command, respond } = request;
         let frame =
@@ -161,7 +165,7 @@ impl ShardClient {
         self.send_frame(shard, conversation, frame, respond);
     }
 
-    /// As [`ShardClient::send`], for any command or query. `frame` gets the request's number.
+    /// Like [`ShardClient::send`], for any command or query. `frame` is called with the request id.
     pub fn send_frame(
         &self,
         shard: ShardId,
@@ -170,11 +174,11 @@ impl ShardClient {
         respond: Respond,
     ) {
         let request = Queued { conversation, frame: Box::new(frame), respond };
-        let mut queues = self.shared.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.shared.queues.lock();
         let queue = queues.entry(shard).or_insert_with(|| {
             #[expect(
                 clippy::disallowed_methods,
-                reason = "never holds more than the consumers have outstanding"
+                reason = "bounded by the consumers' outstanding requests"
             )]
             let (queue, requests) = mpsc::unbounded_channel();
             let driver = Driver {
@@ -186,24 +190,24 @@ impl ShardClient {
             self.shared.tasks.spawn_until_stop("shard-client", driver.run(requests));
             queue
         });
-        // The driver ends only with the core.
+        // The driver only exits when the core shuts down.
         let _ = queue.send(request);
     }
 }
 
-/// Drives the requests to one shard.
+/// Sends the requests for one shard and dispatches the responses.
 struct Driver {
     shared: Arc<Shared>,
     shard: ShardId,
-    /// The owner that the last one named.
+    /// The owner that the previously contacted node redirected to.
     hint: Option<NodeId>,
     open: Pending<Respond>,
 }
 
 /// Why a stream ended.
-enum StreamOver {
+enum StreamOutcome {
     Idle,
-    /// With the owner that the last one named.
+    /// The stream failed. Contains the owner that the peer redirected to, if any.
     Broken(Option<NodeId>),
 }
 
@@ -222,8 +226,8 @@ impl Driver {
             };
             let mut has_answered = false;
             match self.drive(channel, &mut requests, &mut has_answered).await {
-                StreamOver::Idle => {}
-                StreamOver::Broken(hint) => self.hint = hint,
+                StreamOutcome::Idle => {}
+                StreamOutcome::Broken(hint) => self.hint = hint,
             }
             if has_answered {
                 backoff.reset();
@@ -235,16 +239,16 @@ impl Driver {
 
     fn take(&mut self, Queued { conversation, frame, respond }: Queued) {
         let pushed = self.open.push(conversation, frame, respond, None);
-        debug_assert!(pushed.is_ok(), "a request is taken only when there is room");
+        debug_assert!(pushed.is_ok(), "a request is dequeued only if there is capacity");
     }
 
-    /// Opens a stream to the owner, as far as it is known. This node may be the owner, or know it:
-    /// after a failover another region serves the shard.
+    /// Opens a stream to the presumed owner. That node either is the owner or redirects to it:
+    /// after a failover, another region serves the shard.
     async fn open_stream(&self) -> Option<Channel> {
         let Shared { mesh, views, .. } = &*self.shared;
         let owner = {
             let view = views.borrow();
-            // A hint may name a node that has died meanwhile.
+            // The hinted node may have died since.
             let is_live = |hint: &&NodeId| *hint == mesh.node() || view.is_alive(hint);
             let hint = self.hint.as_ref().filter(is_live);
             hint.or_else(|| view.owner(&self.shard))?.clone()
@@ -252,55 +256,56 @@ impl Driver {
         connect::open(mesh, views, &owner, self.shard).await
     }
 
-    /// Sends what is open, then each new request, and takes the answers.
+    /// Sends the outstanding requests, then each new request, and handles the responses.
     async fn drive(
         &mut self,
         channel: Channel,
         requests: &mut mpsc::UnboundedReceiver<Queued>,
         has_answered: &mut bool,
-    ) -> StreamOver {
+    ) -> StreamOutcome {
         let (mut sender, mut receiver) = channel.split();
         self.open.begin_stream();
         if !self.send_open(&mut sender).await {
-            return StreamOver::Broken(None);
+            return StreamOutcome::Broken(None);
         }
         let over = loop {
             let wait = if self.open.is_empty() { IDLE_TIMEOUT } else { SILENCE_TIMEOUT };
             tokio::select! {
                 received = receive(&mut receiver) => match received {
                     Received::Answer(rid, response) => match self.answered(rid, response) {
-                        Taken::Answered => *has_answered = true,
-                        Taken::Unasked => {}
-                        Taken::SendAgain => break StreamOver::Broken(None),
+                        ResponseOutcome::Answered => *has_answered = true,
+                        ResponseOutcome::Unsolicited => {}
+                        ResponseOutcome::SendAgain => break StreamOutcome::Broken(None),
                     },
                     Received::Other => {}
-                    Received::End(owner) => break StreamOver::Broken(owner),
+                    Received::End(owner) => break StreamOutcome::Broken(owner),
                 },
                 request = requests.recv(), if !self.open.is_full() => {
-                    let Some(request) = request else { break StreamOver::Idle };
+                    let Some(request) = request else { break StreamOutcome::Idle };
                     self.take(request);
                     while !self.open.is_full() && let Ok(request) = requests.try_recv() {
                         self.take(request);
                     }
                     if !self.send_open(&mut sender).await {
-                        break StreamOver::Broken(None);
+                        break StreamOutcome::Broken(None);
                     }
                 }
                 () = tokio::time::sleep(wait) => {
                     let is_idle = self.open.is_empty();
-                    break if is_idle { StreamOver::Idle } else { StreamOver::Broken(None) };
+                    break if is_idle { StreamOutcome::Idle } else { StreamOutcome::Broken(None) };
                 }
             }
         };
-        // Best effort: the stream is given up.
+        // Best effort, since the stream is being abandoned.
         let _ = sender.finish().await;
         over
     }
 
-    /// Sends what is not yet sent on this stream. False when it is broken.
+    /// Sends the requests not yet sent on this stream. Returns false if the stream is broken.
     async fn send_open(&mut self, sender: &mut Sender) -> bool {
         while self.open.has_unsent() {
-            // An owner that is too old for a request: what follows does not wait for its upgrade.
+            // Fail the requests that the owner's version does not support, so that later requests
+            // do not wait for its upgrade.
             for (respond, feature) in
                 self.open.refused(FRAMES_PER_FLUSH, |needs| sender.lacks(needs))
             {
@@ -315,46 +320,46 @@ impl Driver {
         sender.flush().await.is_ok()
     }
 
-    fn answered(&mut self, rid: u64, response: Response) -> Taken {
+    fn answered(&mut self, rid: u64, response: Response) -> ResponseOutcome {
         if !self.open.waits_for(rid) {
-            return Taken::Unasked;
+            return ResponseOutcome::Unsolicited;
         }
         if let Response::Answered(Err(refusal)) = &response
             && refusal.code.is_retryable()
             && self.shared.retries
         {
-            return Taken::SendAgain;
+            return ResponseOutcome::SendAgain;
         }
-        // A permanent refusal is an answer too: what follows must not wait for it.
+        // A permanent error also completes the request, so that it does not block later requests.
         match self.open.answered(rid) {
             Some(respond) => {
                 respond(response);
-                Taken::Answered
+                ResponseOutcome::Answered
             }
-            None => Taken::Unasked,
+            None => ResponseOutcome::Unsolicited,
         }
     }
 }
 
-/// What became of an answer.
-enum Taken {
+/// The result of handling a response.
+enum ResponseOutcome {
     Answered,
-    /// Nobody waits for it.
-    Unasked,
-    /// It is transient: on the next stream.
+    /// No request is waiting for this response.
+    Unsolicited,
+    /// The response is a transient error. The request is resent on the next stream.
     SendAgain,
 }
 
-/// What came back.
+/// A frame received from the owner.
 enum Received {
     Answer(u64, Response),
-    /// Nothing that this client has asked for.
+    /// A frame that is not a response to this client's requests.
     Other,
-    /// The stream ends, perhaps naming the owner.
+    /// The stream has ended, possibly with a redirect to the owner.
     End(Option<NodeId>),
 }
 
-/// Waits for the next frame. Cancel safe.
+/// Receives the next frame. Cancel safe.
 async fn receive(receiver: &mut Receiver) -> Received {
     let Ok(Some(bytes)) = receiver.recv().await else { return Received::End(None) };
     match FromOwner::from_bytes(&bytes) {

@@ -1,4 +1,4 @@
-//! The way to an owner: opens a stream to it, and notices its death.
+//! Opens a stream to a shard owner and detects the owner's failure.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use wire::{NodeId, ShardId};
 
 use crate::owner_view::OwnerView;
 
-/// When opening a stream takes longer, another owner is tried.
+/// Timeout for opening a stream, after which another owner is tried.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Opens a stream of the shard. None when the owner cannot be reached in time, or dies meanwhile.
-/// The owner may be this node: then the stream stays in memory. Cancel safe.
+/// Opens a stream for the shard. Returns `None` if the owner cannot be reached in time or dies
+/// during the attempt. If the owner is this node, the stream stays in memory. Cancel safe.
 pub async fn open(
     mesh: &Mesh,
     views: &watch::Receiver<Arc<OwnerView>>,
@@ -29,8 +29,8 @@ pub async fn open(
     opened.inspect_err(|error| tracing::debug!(%error, %shard, "cannot reach a shard owner")).ok()
 }
 
-/// Waits until a node that was alive is said to be dead. That is only a guess: if the owner lives,
-/// it says so when it is asked again. Never ends when the mesh has stopped. Cancel safe.
+/// Waits until a node that was alive is reported dead. The report may be wrong; a live owner simply
+/// responds to the next request. Never completes after the mesh has stopped. Cancel safe.
 pub async fn died(mut views: watch::Receiver<Arc<OwnerView>>, node: &NodeId) {
     let is_known = views.wait_for(|view| view.is_alive(node)).await.is_ok();
     if !is_known || views.wait_for(|view| !view.is_alive(node)).await.is_err() {

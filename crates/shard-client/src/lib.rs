@@ -1,19 +1,19 @@
-//! For everybody who talks to the owner of a shard: finds the owner, keeps requests in order until
-//! they are answered, and sends them again to the next owner.
+//! Client side of the shard protocol: finds a shard's owner, keeps requests in order until they
+//! receive a response, and resends them to the next owner.
 //!
-//! | module | what |
+//! | module | contents |
 //! |---|---|
-//! | [`owner_view`] | the owner of each shard, as far as this node can tell |
-//! | [`connect`] | opens a stream to an owner, and notices its death |
-//! | [`pending`] | requests in order, answered by number, sent again on the next stream; pure |
-//! | [`client`] | the client of a core: commands that are sent until they are answered |
-//! | [`calls`] | finds a node that runs a service, and calls it |
+//! | [`owner_view`] | the owner of each shard, according to this node's membership view |
+//! | [`connect`] | opens a stream to an owner and detects the owner's failure |
+//! | [`pending`] | ordered queue of outstanding requests, matched by id and resent on the next stream; no I/O |
+//! | [`client`] | the client used by cores, which resends commands until they receive a response |
+//! | [`calls`] | finds a node that runs a service and calls it |
 //!
-//! An edge has a driver of its own over the first three, because its streams also carry the feed of
-//! what its sessions watch.
+//! An edge has its own driver on top of the first three modules, because its streams also carry the
+//! feed of the conversations that its sessions watch.
 //!
-//! A request may arrive twice. Its owner knows a retry by what the request names, not by its
-//! number.
+//! A request may be delivered twice. The owner recognizes a retry by the request's content, not by
+//! its request id.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,5 +1,5 @@
-//! The owner of each shard, as far as this node can tell. It follows from the world and from who is
-//! alive, and is computed anew when a node comes or goes.
+//! The owner of each shard, according to this node. The view is derived from the topology and the
+//! live nodes, and is recomputed when a node joins or leaves.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use topology::World;
 use topology::placement::{self, LiveNodes, Owners};
 use wire::{NodeId, NodeRole, ShardId};
 
-/// One view.
+/// A snapshot of the shard owners and the membership.
 #[derive(Default)]
 pub struct OwnerView {
     owners: Owners,
@@ -25,7 +25,7 @@ pub struct Follow {
 }
 
 impl OwnerView {
-    /// The view as it changes, and the task that keeps it current.
+    /// Returns the task that keeps the view current, and a receiver for the view.
     #[must_use]
     pub fn follow(
         mut membership: watch::Receiver<Arc<Membership>>,
@@ -43,15 +43,15 @@ impl OwnerView {
         Self { owners: Owners::to_ask(world, &live), live, membership }
     }
 
-    /// The node that should own the shard, or knows who does.
+    /// Returns the node that should own the shard or can redirect to its owner.
     #[must_use]
     pub fn owner(&self, shard: &ShardId) -> Option<&NodeId> {
         self.owners.of(shard)
     }
 
-    /// The core that relays what the owner of a shard sends to this edge and the others of its
-    /// region. None where that saves nothing: the owner is in that region, or the edge is alone
-    /// there.
+    /// Returns the core that relays the shard's feed to this edge and the other edges of its
+    /// region. Returns `None` if a relay saves no traffic, because the owner is in that region or
+    /// the edge is the only one there.
     #[must_use]
     pub fn feed_relay(&self, shard: &ShardId, owner: &NodeId, edge: &NodeId) -> Option<NodeId> {
         let is_other_edge = |node: &NodeId| {
@@ -63,7 +63,7 @@ impl OwnerView {
         placement::follower(shard, edge.region, &self.live)
     }
 
-    /// Whether the node is alive.
+    /// Returns whether the node is alive.
     #[must_use]
     pub fn is_alive(&self, node: &NodeId) -> bool {
         self.membership.is_alive(node)
@@ -71,7 +71,7 @@ impl OwnerView {
 }
 
 impl Follow {
-    /// Runs until the mesh has stopped.
+    /// Updates the view until the mesh stops.
     pub async fn run(mut self) {
         while self.membership.changed().await.is_ok() {
             let membership = self.membership.borrow_and_update().clone();

@@ -1,5 +1,5 @@
-//! Requests to one shard that have no answer yet: in order, as they were sent, so that they can be
-//! sent again to the next owner. Pure: no stream, no clock.
+//! The outstanding requests to one shard, kept in send order so that they can be resent to the next
+//! owner. This module does no I/O and reads no clock.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -9,23 +9,23 @@ use wire::ConversationId;
 use wire::stream::ToOwner;
 use wire::version::Feature;
 
-/// Entries that a queue may have for each of its requests: most of them answered, behind one that
-/// is not.
+/// Bounds the queue length at this multiple of the request limit. Completed entries stay in the
+/// queue while an earlier request is outstanding.
 const ANSWERED_FACTOR: usize = 16;
 
-/// A request without an answer. `T` takes the answer.
+/// A queued request. `T` is the recipient of the response.
 struct Entry<T> {
     conversation: ConversationId,
     frame: Bytes,
-    /// Of the owner.
+    /// The feature that the owner must support for this request.
     needs: Option<Feature>,
-    /// None: it waits for as long as it takes.
+    /// `None` if the request never times out.
     deadline: Option<Instant>,
-    /// None: answered, but something before it is not.
+    /// `None` if the request is complete but an earlier request is still outstanding.
     to: Option<T>,
 }
 
-/// A request outside of a queue: it waits to get in, or goes from one to another.
+/// A request that is not in a queue, because it is waiting for capacity or moving between queues.
 pub struct Request<T> {
     conversation: ConversationId,
     frame: Bytes,
@@ -35,7 +35,7 @@ pub struct Request<T> {
 }
 
 impl<T> Request<T> {
-    /// A request that has no number yet: its frame is made anew when it gets one.
+    /// Creates a request without a request id. The frame is encoded again when an id is assigned.
     #[must_use]
     pub fn new(
         conversation: ConversationId,
@@ -46,58 +46,59 @@ impl<T> Request<T> {
         Self { conversation, frame: frame.to_bytes(), needs: frame.needs(), deadline, to }
     }
 
-    /// Where.
+    /// Returns the conversation that the request addresses.
     #[must_use]
     pub fn conversation(&self) -> &ConversationId {
         &self.conversation
     }
 
-    /// The bytes of its frame.
+    /// Returns the encoded frame.
     #[must_use]
     pub fn frame(&self) -> &Bytes {
         &self.frame
     }
 
-    /// Whether its time is over.
+    /// Returns whether the deadline has passed.
     #[must_use]
     pub fn is_expired(&self, now: Instant) -> bool {
         self.deadline.is_some_and(|until| until <= now)
     }
 
-    /// The one who takes the answer.
+    /// Returns the recipient of the response.
     #[must_use]
     pub fn into_taker(self) -> T {
         self.to
     }
 }
 
-/// The queue. Its requests have dense numbers; their request ids on the stream are even. Its user
-/// may give odd ids to frames of its own.
+/// The queue of outstanding requests. Requests are numbered consecutively, and the request id on
+/// the stream is twice that number. The caller may use odd ids for its own frames.
 pub struct Pending<T> {
     /// Number of the first entry.
     first: u64,
     entries: VecDeque<Entry<T>>,
     bytes: usize,
-    /// Entries without an answer.
+    /// Number of entries still waiting for a response.
     open: usize,
-    /// So many from the front were sent on the current stream.
+    /// Number of entries, counted from the front, that were sent on the current stream.
     sent: usize,
     requests_max: usize,
     bytes_max: usize,
 }
 
 impl<T> Pending<T> {
-    /// For so many requests, and so many bytes of them; the last one taken may pass the bytes.
+    /// Creates a queue with limits on the number and total size of requests. The last accepted
+    /// request may exceed the size limit.
     #[must_use]
     pub fn new(requests_max: usize, bytes_max: usize) -> Self {
         let entries = VecDeque::new();
         Self { first: 0, entries, bytes: 0, open: 0, sent: 0, requests_max, bytes_max }
     }
 
-    /// Adds a request, whose frame is made for its id.
+    /// Appends a request. `frame` is called with the request id.
     ///
     /// # Errors
-    /// The queue is full. `to` comes back.
+    /// Returns `to` if the queue is full.
     pub fn push(
         &mut self,
         conversation: ConversationId,
@@ -114,7 +115,7 @@ impl<T> Pending<T> {
         Ok(())
     }
 
-    /// Takes out, in order, what is asked of a conversation and not answered.
+    /// Removes the outstanding requests for a conversation and returns them in order.
     #[must_use]
     pub fn take(&mut self, conversation: &ConversationId) -> Vec<Request<T>> {
         let mut taken = Vec::new();
@@ -136,10 +137,10 @@ impl<T> Pending<T> {
         taken
     }
 
-    /// Adds a request that was taken out of another queue.
+    /// Appends a request that was removed from another queue.
     ///
     /// # Errors
-    /// The queue is full. The one who takes the answer comes back.
+    /// Returns the recipient of the response if the queue is full.
     pub fn push_again(&mut self, mut request: Request<T>) -> Result<(), T> {
         if self.is_full() {
             return Err(request.to);
@@ -152,7 +153,7 @@ impl<T> Pending<T> {
             Ok(ToOwner::Query { actor, conversation, query, .. }) => {
                 ToOwner::Query { rid, actor, conversation, query }
             }
-            // Only these are ever put in.
+            // Only commands and queries are ever queued.
             Ok(_) | Err(_) => return Err(request.to),
         };
         request.frame = frame.to_bytes();
@@ -160,10 +161,10 @@ impl<T> Pending<T> {
         Ok(())
     }
 
-    /// Whether it takes no more.
+    /// Returns whether the queue is full.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        // An answered request behind one that is not costs little, but not nothing.
+        // A completed entry behind an outstanding one still uses a little memory.
         let is_long = self.entries.len() >= self.requests_max.saturating_mul(ANSWERED_FACTOR);
         self.open >= self.requests_max || self.bytes >= self.bytes_max || is_long
     }
@@ -179,12 +180,12 @@ impl<T> Pending<T> {
         self.entries.push_back(Entry { conversation, frame, needs, deadline, to: Some(to) });
     }
 
-    /// A new stream: everything is to be sent again.
+    /// Marks all requests as unsent, for a new stream.
     pub fn begin_stream(&mut self) {
         self.sent = 0;
     }
 
-    /// The next frames to send, in order, at most so many.
+    /// Returns up to `most` unsent frames in order, and marks them as sent.
     pub fn unsent(&mut self, most: usize) -> Vec<Bytes> {
         let unsent: Vec<Bytes> = self
             .entries
@@ -198,7 +199,8 @@ impl<T> Pending<T> {
         unsent
     }
 
-    /// Takes out, of the next requests to send, those for which the owner lacks a feature.
+    /// Removes those of the next `most` unsent requests that need a feature the owner does not
+    /// support, and returns their recipients with the missing feature.
     pub fn refused(
         &mut self,
         most: usize,
@@ -218,13 +220,13 @@ impl<T> Pending<T> {
         refused
     }
 
-    /// Whether there is something to send.
+    /// Returns whether there are unsent requests.
     #[must_use]
     pub fn has_unsent(&self) -> bool {
         self.sent < self.entries.len()
     }
 
-    /// Whether a request with this id waits for its answer.
+    /// Returns whether the request with this id is waiting for a response.
     #[must_use]
     pub fn waits_for(&self, rid: u64) -> bool {
         let entry = self.index(rid).and_then(|index| self.entries.get(index));
@@ -235,13 +237,14 @@ impl<T> Pending<T> {
         usize::try_from((rid / 2).checked_sub(self.first)?).ok()
     }
 
-    /// The conversation of a request that waits.
+    /// Returns the conversation of the queued request with this id.
     #[must_use]
     pub fn conversation(&self, rid: u64) -> Option<ConversationId> {
         Some(self.entries.get(self.index(rid)?)?.conversation)
     }
 
-    /// Takes out the request that this answers, if it is still waiting.
+    /// Completes the request with this id and returns its recipient, if the request was still
+    /// outstanding.
     pub fn answered(&mut self, rid: u64) -> Option<T> {
         let index = self.index(rid)?;
         let entry = self.entries.get_mut(index)?;
@@ -252,7 +255,7 @@ impl<T> Pending<T> {
         to
     }
 
-    /// Takes out those whose time is over.
+    /// Removes the requests whose deadline has passed and returns their recipients.
     #[must_use]
     pub fn expired(&mut self, now: Instant) -> Vec<T> {
         let mut expired = Vec::new();
@@ -277,13 +280,14 @@ impl<T> Pending<T> {
         }
     }
 
-    /// How many wait, about: the answered ones behind the oldest are counted.
+    /// Returns the approximate number of outstanding requests. Completed entries behind the oldest
+    /// outstanding request are included.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether none waits.
+    /// Returns whether no request is outstanding.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -309,7 +313,7 @@ mod tests {
         Pending::new(4, 1_000)
     }
 
-    /// Asks for something that only this request asks for; its number takes the answer.
+    /// Pushes a unique query. The request's number serves as the recipient of the response.
     fn push(pending: &mut Pending<u64>, until: Option<Instant>) -> Result<(), u64> {
         let n = pending.len() as u64;
         let query = Query::Changes { after_ver: n, limit: 1 };
@@ -324,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_answered_is_sent_again_in_order_and_unchanged() {
+    fn outstanding_requests_are_resent_in_order_and_unchanged() {
         let mut pending = with(4);
         let first = pending.unsent(3);
         assert_eq!((first.len(), pending.unsent(3).len(), pending.has_unsent()), (3, 1, false));
@@ -336,20 +340,20 @@ mod tests {
                 && pending.answered(99).is_none()
         );
         pending.begin_stream();
-        assert_eq!(pending.unsent(2), vec![first[0].clone()], "the second is answered");
+        assert_eq!(pending.unsent(2), vec![first[0].clone()], "the second request is complete");
         assert_eq!(pending.unsent(9)[0], first[2]);
         assert!(pending.answered(0).is_some());
         assert_eq!((pending.len(), pending.first), (2, 2));
     }
 
     #[test]
-    fn what_is_asked_of_one_conversation_goes_to_another_queue_in_order_under_new_numbers() {
+    fn requests_of_a_conversation_move_to_another_queue_in_order_with_new_ids() {
         let (mut old, mut new) = (with(3), with(1));
         old.unsent(9);
         assert!(old.answered(2).is_some());
         let taken = old.take(&conversation());
         assert_eq!((taken.len(), old.len(), old.bytes), (2, 0, 0));
-        assert!(old.answered(4).is_none(), "what is answered there concerns nobody any more");
+        assert!(old.answered(4).is_none(), "the old queue ignores responses to moved requests");
         for request in taken {
             assert!(new.push_again(request).is_ok());
         }
@@ -363,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_owner_is_too_old_for_is_refused_and_the_rest_is_sent() {
+    fn requests_that_the_owner_does_not_support_are_rejected_and_the_rest_are_sent() {
         let mut pending = with(3);
         pending.entries[1].needs = Some(Feature::Moves);
         let older = Features::default();
@@ -378,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_bounded_and_forgets_what_is_too_late() {
+    fn the_queue_is_bounded_and_removes_expired_requests() {
         let mut pending = queue();
         let now = Instant::now();
         for n in 0..4 {

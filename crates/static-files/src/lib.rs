@@ -1,9 +1,10 @@
-//! The built files of a web page, as HTTP responses. The program embeds them; the edge serves the
-//! chat with them, and the admin listener the console.
+//! Serves the built files of a web app as HTTP responses. The binary embeds the files: the edge
+//! serves the chat app, and the admin listener serves the console.
 //!
-//! File names have no hash, so that branches do not conflict. One digest over all files stands in
-//! their path instead: `assets/NAME` is served as `a/DIGEST/NAME` and never changes. The files at the
-//! top name them so, and a browser revalidates these on each load.
+//! File names contain no hash, so that branches do not conflict. Instead, the URL path contains one
+//! digest over all files: `assets/NAME` is served as `a/DIGEST/NAME` and is immutable. The
+//! top-level files link to assets by these paths, and browsers revalidate the top-level files on
+//! each load.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -17,13 +18,14 @@ use flate2::read::GzEncoder;
 use http::{HeaderMap, HeaderName, Response, StatusCode, header};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-/// All but `connect-src`. The policy `hearth` only names the service worker's script.
+/// The Content Security Policy, except for `connect-src`. The Trusted Types policy `hearth` is only
+/// used for the service worker's script URL.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     img-src 'self' blob:; font-src 'self'; worker-src 'self'; manifest-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types hearth";
 
-/// The files of one page. Cheap to clone. The default has none.
+/// The files of one web app. Cheap to clone. The default bundle is empty.
 #[derive(Clone, Default)]
 pub struct Bundle {
     digest: u64,
@@ -34,12 +36,12 @@ struct File {
     content_type: &'static str,
     cache_control: &'static str,
     plain: Bytes,
-    /// Compressed at the first request.
+    /// The compressed content, computed on the first request.
     gzip: OnceLock<Bytes>,
 }
 
 impl Bundle {
-    /// Takes the files of a `dist` folder, each with its path there.
+    /// Creates a bundle from the files of a `dist` directory, each given with its relative path.
     #[must_use]
     pub fn new(dist: &[(&str, &'static [u8])]) -> Self {
         let mut hash = Xxh3::new();
@@ -62,10 +64,11 @@ impl Bundle {
         Self { digest, files: Arc::new(dist.iter().map(file).collect()) }
     }
 
-    /// Answers a `GET`. None: there is no such file.
+    /// Builds the response to a `GET` request. Returns `None` if there is no such file.
     ///
-    /// `path` has no leading slash; the empty one is `index.html`. `connect_src` lists the origins
-    /// that the page may talk to beside its own; it is asked only when there is such a file.
+    /// `path` has no leading slash, and the empty path means `index.html`. `connect_src` returns
+    /// the origins that the page may connect to besides its own. It is only called if the file
+    /// exists.
     #[must_use]
     pub fn respond(
         &self,
@@ -75,7 +78,7 @@ impl Bundle {
     ) -> Option<Response<Bytes>> {
         let file = self.files.get(if path.is_empty() { "index.html" } else { path })?;
         let policy = policy(&connect_src());
-        // Browsers keep the old policy after a 304, so a new policy needs a new tag.
+        // Browsers keep the old policy after a 304, so a new policy needs a new ETag.
         let tag = format!("\"{:016x}\"", self.digest ^ xxh3_64(policy.as_bytes()));
         let response = Response::builder()
             .header(header::CONTENT_TYPE, file.content_type)
@@ -116,14 +119,15 @@ fn content_type(path: &str) -> &'static str {
     }
 }
 
-/// Identity providers name some of the origins, and must not add directives or wildcards.
+/// Builds the Content Security Policy. Some origins come from identity providers, which must not be
+/// able to inject directives or wildcards.
 fn policy(connect_src: &[String]) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || ":/.-_".contains(c);
     let origins = connect_src.iter().filter(|origin| origin.chars().all(is_plain));
     origins.fold(format!("{POLICY}; connect-src 'self'"), |policy, origin| policy + " " + origin)
 }
 
-/// The elements of a header that is a list (RFC 9110, section 5.6.1).
+/// Returns the elements of a list-valued header (RFC 9110, section 5.6.1).
 fn list(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     let lines = headers.get_all(name).into_iter().filter_map(|line| line.to_str().ok());
     lines.flat_map(|line| line.split(',')).map(str::trim)
@@ -137,7 +141,9 @@ fn is_gzip(coding: &str) -> bool {
 
 fn gzip(plain: &[u8]) -> Bytes {
     let mut packed = Vec::new();
-    GzEncoder::new(plain, Compression::best()).read_to_end(&mut packed).expect("memory is read");
+    GzEncoder::new(plain, Compression::best())
+        .read_to_end(&mut packed)
+        .expect("reading from memory cannot fail");
     packed.into()
 }
 
@@ -154,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_cached_for_ever_under_a_path_that_no_other_build_has() {
+    fn an_asset_is_cached_forever_under_a_path_unique_to_the_build() {
         let (old, new) = (bundle("old"), bundle("new"));
         let index = get(&old, "").unwrap();
         assert_eq!(index.headers()["cache-control"], "no-cache");
@@ -177,13 +183,13 @@ mod tests {
     }
 
     #[test]
-    fn an_origin_adds_nothing_but_itself_to_the_policy() {
+    fn an_origin_cannot_inject_directives_into_the_policy() {
         let origins = ["wss://edge:8443", "https://a;script-src", "https://*", "a b", "a\n"];
         assert!(policy(&origins.map(String::from)).ends_with("connect-src 'self' wss://edge:8443"));
     }
 
     #[test]
-    fn only_a_client_that_accepts_gzip_gets_it() {
+    fn gzip_is_used_only_if_the_client_accepts_it() {
         let codings = ["gzip", "GZIP; q=0.5", "gzip;q=0", "br"];
         assert_eq!(codings.map(is_gzip), [true, true, false, false]);
     }

@@ -1,30 +1,32 @@
-//! The one shape of everything a replica keeps: a cell, which is a key, a stamp and bytes.
+//! The cell, in which a replica stores all data: a key, a stamp and bytes.
 //!
-//! Where two cells have one key, the higher stamp wins. With equal stamps the greater bytes win, so
-//! replicas that saw the same writes in different orders agree. Reads, late writes and repair need
-//! nothing but this merge.
+//! If two cells have the same key, the one with the higher stamp wins. With equal stamps the
+//! greater bytes win, so replicas that received the same writes in different orders converge.
+//! Reads, late writes and repair all rely on this merge rule alone.
 //!
 //! ## Keys
-//! All integers are big endian, so keys sort as their numbers do. A key starts with the zone: a
-//! replica holds each zone as one range of each table, and repair and residency look at nothing
-//! else.
+//! All integers are big endian, so keys sort numerically. Every key starts with the zone. A zone is
+//! therefore one contiguous range of each table, which is all that repair and data residency need
+//! to examine. The numbers below are field sizes in bytes, or constant tag bytes where they have no
+//! field name.
 //!
 //! | table | key | stamp | value |
 //! |---|---|---|---|
 //! | log | shard, slot 8, epoch 8 | (epoch, slot) | the frame |
-//! | lease | shard | (boot, count): versions of the conditional writes | [`Lease`](conversation::shard::Lease) |
+//! | lease | shard | (boot, count): the version of the conditional write | [`Lease`](conversation::shard::Lease) |
 //! | lease | zone 2, region 2, 2, incarnation 16 | as above | [`CoreLease`](conversation::shard::CoreLease) |
-//! | fence | shard | (epoch, 0) | nothing |
-//! | mark | shard, kind 1, consumer's name or region | the mark itself | nothing |
-//! | mark | shard, 4, region 2 | (0, milliseconds since 1970) | these milliseconds 8 |
-//! | mark | shard, 5 | (0, the slot before which the log is trimmed) | nothing |
+//! | fence | shard | (epoch, 0) | empty |
+//! | mark | shard, kind 1, consumer name or region | the mark itself | empty |
+//! | mark | shard, 4, region 2 | (0, Unix time in milliseconds) | the same time 8 |
+//! | mark | shard, 5 | (0, the slot before which the log is trimmed) | empty |
 //! | projection | zone 2, kind 1, conversation 23, rest (`quorum::rows`) | [`stamp`](conversation::moving::stamp) of the change | the row |
 //!
-//! where *shard* is zone 2, home 2, class 1, number 2.
+//! Here *shard* is zone 2, home 2, durability 1, number 2.
 //!
 //! ## Values
-//! checksum 8 (XXH3-64 over key and rest), epoch 8, slot 8, bytes. The checksum covers the key, so
-//! it finds a value under another's key as well as a flipped bit.
+//! A value consists of checksum 8 (XXH3-64 over the key and the rest of the value), epoch 8, slot
+//! 8, and the bytes. Because the checksum covers the key, it detects a value stored under the wrong
+//! key as well as a flipped bit.
 
 use bytes::Bytes;
 use conversation::shard::Nonce;
@@ -33,7 +35,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use crate::contract::{CoreKey, Mark};
 
-/// The tables of a replica, each a keyspace of its own.
+/// The tables of a replica. Each is a separate keyspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Table {
     Log,
@@ -57,19 +59,19 @@ impl Table {
         }
     }
 
-    /// Whether a key is only ever written with one content: such a write needs no look at what is
-    /// there.
+    /// Returns whether each key of this table is only ever written with the same content, so that a
+    /// write need not read the existing value.
     pub(crate) fn is_write_once(self) -> bool {
         self == Self::Log
     }
 }
 
-/// A cell on its way to a replica. Sealed once, for all replicas.
+/// A cell to be written. It is encoded once and shared by all replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cell {
     pub(crate) table: Table,
     pub(crate) key: Bytes,
-    /// As it stands on disk.
+    /// The value in its on-disk encoding.
     pub(crate) value: Bytes,
 }
 
@@ -79,8 +81,8 @@ impl Cell {
         Self { table, key: key.into(), value }
     }
 
-    /// Removes what stands under a key. Only for rows that no replica takes again: those of a
-    /// trimmed log.
+    /// Creates a cell that deletes a key. Only valid for rows of a trimmed log, which no replica
+    /// accepts again.
     pub(crate) fn removal(table: Table, key: Bytes) -> Self {
         Self { table, key, value: Bytes::new() }
     }
@@ -90,7 +92,7 @@ impl Cell {
     }
 }
 
-/// The content of a key.
+/// The decoded value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Stored {
     pub(crate) stamp: Position,
@@ -98,33 +100,34 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
-    /// Whether this one wins when both are known.
+    /// Returns whether this value wins the merge with `other`.
     pub(crate) fn beats(&self, other: &Self) -> bool {
         beats((self.stamp, &self.bytes), (other.stamp, &other.bytes))
     }
 }
 
-/// Whether the first of two contents of one key wins when both are known.
+/// Returns whether `a` wins the merge of two values of the same key.
 pub(crate) fn beats(a: (Position, &[u8]), b: (Position, &[u8])) -> bool {
     a > b
 }
 
-/// Bytes of a replica that nobody wrote.
+/// A stored value is corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a row whose checksum does not match")]
+#[error("row checksum mismatch")]
 pub(crate) struct BadChecksum;
 
 const HEAD: usize = 24;
 
-/// Epoch and slot, as they stand in a value.
+/// Encoded size of the stamp (epoch and slot) in a value.
 pub(crate) const STAMP_BYTES: usize = 16;
 
-/// The stamp of a value that was just sealed. Not checked: see [`peek`].
+/// Returns the encoded stamp of a freshly encoded value. Unlike [`peek`], this does not verify the
+/// checksum.
 pub(crate) fn stamp_bytes(value: &[u8]) -> Option<&[u8]> {
     value.get(HEAD - STAMP_BYTES..HEAD)
 }
 
-/// The value of a cell as it stands on disk.
+/// Encodes a value for storage on disk.
 fn seal(key: &[u8], stamp: Position, bytes: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEAD + bytes.len());
     out.extend_from_slice(&[0; 8]);
@@ -136,13 +139,13 @@ fn seal(key: &[u8], stamp: Position, bytes: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The inverse of [`seal`].
+/// Verifies and decodes a value produced by [`seal`].
 pub(crate) fn unseal(key: &[u8], value: &[u8]) -> Result<Stored, BadChecksum> {
     let (stamp, bytes) = peek(key, value)?;
     Ok(Stored { stamp, bytes: Bytes::copy_from_slice(bytes) })
 }
 
-/// As [`unseal`], without a copy.
+/// Like [`unseal`], but without copying the bytes.
 pub(crate) fn peek<'a>(key: &[u8], value: &'a [u8]) -> Result<(Position, &'a [u8]), BadChecksum> {
     let (sum, rest) = value.split_first_chunk::<8>().ok_or(BadChecksum)?;
     if checksum(key, rest) != u64::from_be_bytes(*sum) {
@@ -170,12 +173,12 @@ fn checksum(key: &[u8], rest: &[u8]) -> u64 {
     hash.digest()
 }
 
-/// The zone to which a key belongs.
+/// Returns the zone that a key belongs to.
 pub(crate) fn zone_of(key: &[u8]) -> Option<ZoneId> {
     Some(ZoneId(u16::from_be_bytes(*key.first_chunk::<2>()?)))
 }
 
-/// The bounds of everything of a zone: from the first key to before the second.
+/// Returns the half-open key range of a zone.
 pub(crate) fn zone_range(zone: ZoneId) -> (Vec<u8>, Vec<u8>) {
     let from = zone.0.to_be_bytes().to_vec();
     let to = match zone.0.checked_add(1) {
@@ -185,10 +188,10 @@ pub(crate) fn zone_range(zone: ZoneId) -> (Vec<u8>, Vec<u8>) {
     (from, to)
 }
 
-/// What [`shard_key`] returns, as the start of a longer key.
+/// The result of [`shard_key`], as the prefix of a longer key.
 pub(crate) type ShardPrefix = [u8; 7];
 
-/// The key of a shard's lease and fence, and the start of its keys in log and mark.
+/// Returns the key of a shard's lease and fence, which is also the prefix of its log and mark keys.
 pub(crate) fn shard_key(shard: ShardId) -> Vec<u8> {
     let mut key = Vec::with_capacity(24);
     key.extend_from_slice(&shard.zone.0.to_be_bytes());
@@ -201,7 +204,8 @@ pub(crate) fn shard_key(shard: ShardId) -> Vec<u8> {
     key
 }
 
-/// The start of the keys of a region's core leases. No shard has it: classes are 0 and 1.
+/// Returns the key prefix of a region's core leases. It cannot collide with a shard key, whose
+/// durability byte is 0 or 1.
 pub(crate) fn cores_key(zone: ZoneId, region: RegionId) -> Vec<u8> {
     let mut key = Vec::with_capacity(21);
     key.extend_from_slice(&zone.0.to_be_bytes());
@@ -216,7 +220,7 @@ pub(crate) fn core_key(of: CoreKey) -> Vec<u8> {
     key
 }
 
-/// Whether a region is failed over. No shard and no core has it.
+/// Returns the key of a region's failover flag. It collides with no shard or core key.
 pub(crate) fn failed_over_key(zone: ZoneId, region: RegionId) -> Vec<u8> {
     let mut key = Vec::with_capacity(5);
     key.extend_from_slice(&zone.0.to_be_bytes());
@@ -225,7 +229,7 @@ pub(crate) fn failed_over_key(zone: ZoneId, region: RegionId) -> Vec<u8> {
     key
 }
 
-/// The incarnation in the key of a core lease.
+/// Extracts the incarnation from the key of a core lease.
 pub(crate) fn core_incarnation(key: &[u8]) -> Option<Nonce> {
     Some(Nonce(u128::from_be_bytes(*key.get(5..)?.first_chunk()?)))
 }
@@ -237,7 +241,7 @@ pub(crate) fn log_key(shard: ShardId, at: Position) -> Vec<u8> {
     key
 }
 
-/// The position in a key of the log.
+/// Extracts the position from a log key.
 pub(crate) fn log_position(key: &[u8]) -> Option<Position> {
     let rest = key.get(7..)?;
     let (slot, rest) = rest.split_first_chunk::<8>()?;
@@ -265,7 +269,8 @@ pub(crate) fn mark_key(shard: ShardId, mark: &Mark) -> Vec<u8> {
     key
 }
 
-/// Beside the marks, whose kinds are below 4.
+/// Returns the key of a follower's freshness time. It shares the table with the marks, whose kinds
+/// are below 4.
 pub(crate) fn fresh_as_of_key(shard: ShardId, region: RegionId) -> Vec<u8> {
     let mut key = shard_key(shard);
     key.push(4);
@@ -273,23 +278,25 @@ pub(crate) fn fresh_as_of_key(shard: ShardId, region: RegionId) -> Vec<u8> {
     key
 }
 
-/// Beside the marks, whose kinds are below 4.
+/// Returns the key of a shard's trim point. It shares the table with the marks, whose kinds are
+/// below 4.
 pub(crate) fn trimmed_key(shard: ShardId) -> Vec<u8> {
     [&shard_key(shard)[..], &[5]].concat()
 }
 
-/// The shard whose log is trimmed up to the stamp under this key; none: it says something else.
+/// Returns the shard if this is the key of a trim point. The stamp under that key holds the slot
+/// before which the log is trimmed.
 pub(crate) fn trimmed_shard(table: Table, key: &[u8]) -> Option<&ShardPrefix> {
     let (shard, rest) = key.split_first_chunk()?;
     (table == Table::Mark && rest == [5]).then_some(shard)
 }
 
-/// The first key that a row of this slot can have.
+/// Returns the smallest possible log key of a slot.
 pub(crate) fn first_log_key(shard: &ShardPrefix, slot: Slot) -> Vec<u8> {
     [&shard[..], &slot.0.to_be_bytes()].concat()
 }
 
-/// The first key after all that start with `prefix`.
+/// Returns the smallest key that is greater than all keys starting with `prefix`.
 pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
@@ -315,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn the_higher_stamp_stays_and_equal_stamps_agree_on_one() {
+    fn the_higher_stamp_wins_and_ties_resolve_deterministically() {
         assert!(stored(2, 0, b"a").beats(&stored(1, 9, b"z")));
         assert!(!stored(1, 9, b"z").beats(&stored(2, 0, b"a")));
         let (a, b) = (stored(1, 1, b"a"), stored(1, 1, b"b"));
@@ -346,7 +353,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_flipped_bit_in_a_value_or_a_value_under_another_key_is_found(
+        fn the_checksum_detects_a_flipped_bit_and_a_value_under_the_wrong_key(
             key in proptest::collection::vec(any::<u8>(), 1..30),
             bytes in proptest::collection::vec(any::<u8>(), 0..60),
             at in any::<prop::sample::Index>(), bit in 0..8u8,
@@ -363,7 +370,7 @@ mod tests {
         }
 
         #[test]
-        fn everything_that_starts_with_a_prefix_lies_before_its_end(
+        fn all_keys_with_a_prefix_sort_before_its_upper_bound(
             prefix in proptest::collection::vec(any::<u8>(), 1..6), rest in proptest::collection::vec(any::<u8>(), 0..6),
         ) {
             let key = [prefix.clone(), rest].concat();

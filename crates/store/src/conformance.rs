@@ -1,7 +1,7 @@
-//! One suite for every store: the contract as cases. A store passes when [`suite`] returns.
+//! Conformance suite for the store contract. A store passes if [`suite`] returns.
 //!
-//! The world of the suite: regions 1, 2 and 3; zone 1 is all three, zone 2 is region 1 alone. Shard
-//! numbers from 0 to 999 must be unused.
+//! The suite uses regions 1, 2 and 3. Zone 1 contains all three, and zone 2 contains only region 1.
+//! Shard numbers 0 to 999 must be unused.
 
 mod channels;
 mod control;
@@ -24,17 +24,17 @@ use crate::contract::Store;
 /// A store under test.
 #[async_trait]
 pub trait Subject: Send + Sync {
-    /// A region's handle.
+    /// Returns the store handle of a region.
     fn store(&self, region: RegionId) -> Arc<dyn Store>;
 
-    /// Whether these bytes stand anywhere in the region: in its files or tables.
+    /// Returns whether these bytes occur anywhere in the region's files or tables.
     async fn holds(&self, region: RegionId, needle: &[u8]) -> bool;
 }
 
-/// The regions of the suite's world.
+/// The regions that the suite uses.
 pub const REGIONS: [RegionId; 3] = [RegionId(1), RegionId(2), RegionId(3)];
 
-/// The zones of the suite's world, and their regions.
+/// Returns the zones that the suite uses, with their regions.
 #[must_use]
 pub fn zones() -> Vec<(ZoneId, Vec<RegionId>)> {
     vec![(WIDE, REGIONS.to_vec()), (NARROW, vec![RegionId(1)])]
@@ -46,31 +46,32 @@ const NARROW: ZoneId = ZoneId(2);
 /// Runs all cases.
 ///
 /// # Panics
-/// In the first case that does not hold.
+/// Panics at the first case that fails.
 pub async fn suite(subject: &dyn Subject) {
-    let bench = Bench { subject, shards: AtomicU16::new(0) };
-    control::cases(&bench).await;
-    regions::cases(&bench).await;
-    log::cases(&bench).await;
-    projections::cases(&bench).await;
-    dedupe::a_send_is_remembered_with_its_place_in_the_log(&bench).await;
-    channels::cases(&bench).await;
-    residency::cases(&bench).await;
+    let fixture = Fixture { subject, shards: AtomicU16::new(0) };
+    control::cases(&fixture).await;
+    regions::cases(&fixture).await;
+    log::cases(&fixture).await;
+    projections::cases(&fixture).await;
+    dedupe::a_send_is_recorded_with_its_log_position(&fixture).await;
+    channels::cases(&fixture).await;
+    residency::cases(&fixture).await;
 }
 
-/// The subject of a case, and shards that no other case uses.
-struct Bench<'a> {
+/// Gives a case access to the store under test and to shards that no other case uses.
+struct Fixture<'a> {
     subject: &'a dyn Subject,
     shards: AtomicU16,
 }
 
-impl Bench<'_> {
-    /// That region's view of what region 1, the home of all shards here, has acknowledged.
+impl Fixture<'_> {
+    /// Returns the region's view of the data acknowledged by region 1, the home of all shards in
+    /// the suite.
     fn store(&self, region: u16) -> Arc<dyn Store> {
         self.subject.store(RegionId(region)).at(RegionId(1))
     }
 
-    /// One of each class, both homed in region 1.
+    /// Returns one new shard of each durability, both homed in region 1.
     fn shards(&self) -> [ShardId; 2] {
         [self.shard(Durability::MultiRegion), self.shard(Durability::Region)]
     }

@@ -1,22 +1,23 @@
-//! What every store promises. `core-region` knows a store only through these traits.
+//! The contract of every store. `core-region` accesses a store only through these traits.
 //!
-//! | trait | what | written |
+//! | trait | data | written |
 //! |---|---|---|
-//! | [`Leases`] | who owns a shard, which processes live, which regions are failed over | conditionally |
-//! | [`Log`] | the fence and the frames of a shard | at the class' quorum, on disk |
-//! | [`Marks`] | how far a shard is projected, acknowledged, consumed, followed | at the class' quorum |
-//! | [`Projections`] | what committed frames mean to readers | at the class' quorum, in memory |
+//! | [`Leases`] | shard ownership, process liveness, region failover | conditionally |
+//! | [`Log`] | the fence and the frames of a shard | at the shard's quorum, on disk |
+//! | [`Marks`] | how far a shard is projected, acknowledged, consumed and followed | at the shard's quorum |
+//! | [`Projections`] | the read models derived from committed frames | at the shard's quorum, in memory |
 //!
-//! [`Store`] is all four, as one region sees them. Its operations start in that region and meet the
-//! quorum of the shard's durability: for multi-region shards a majority of the zone's regions, for
-//! single-region shards the handle's own region, or another one ([`Store::at`]).
+//! [`Store`] combines all four, as seen from one region. Operations originate in that region and
+//! must reach the *shard's quorum*, which depends on its durability. For multi-region shards it is
+//! a majority of the zone's regions. For single-region shards it is the handle's own region, or
+//! another region selected with [`Store::at`].
 //!
-//! Every plain row carries a stamp. Of two writes of one row the higher stamp wins, in whatever
-//! order they arrive. So every write may be repeated, and a late write of a replaced owner changes
-//! nothing.
+//! Every unconditionally written row carries a stamp. When a row is written twice, the higher stamp
+//! wins regardless of arrival order. Every write is therefore idempotent, and a late write from a
+//! replaced owner has no effect.
 //!
-//! A method that returns [`Cas`](conversation::shard::Cas) is conditional. A majority of the zone
-//! decides it, whatever the durability. Nothing outside [`Leases`] is written conditionally.
+//! Methods that return [`Cas`](conversation::shard::Cas) are conditional writes. A majority of the
+//! zone decides them, regardless of durability. Only [`Leases`] has conditional writes.
 
 mod leases;
 mod log;
@@ -34,63 +35,63 @@ pub use self::projections::{ConversationRef, Heads, Projections, ScanPage, Unrea
 
 /// One region's view of a store.
 ///
-/// All methods are cancel safe in this sense: a dropped write may or may not happen, as after
-/// [`StoreError::Unknown`]; a dropped read leaves nothing.
+/// All methods are cancel safe in the following sense: a dropped write may or may not take effect,
+/// as after [`StoreError::Unknown`], and a dropped read has no effect.
 pub trait Store: Leases + Log + Marks + Projections + 'static {
-    /// The same view, with single-region shards at the quorum of `region`: a salvage reads there
-    /// what a lost region left. A region outside the shard's zone answers
-    /// [`StoreError::NotInZone`].
+    /// Returns a view that accesses single-region shards at the quorum of `region`. Salvage uses it
+    /// to read the frames that a lost region left behind. If the region is outside a shard's zone,
+    /// operations fail with [`StoreError::NotInZone`].
     fn at(&self, region: RegionId) -> Arc<dyn Store>;
 
-    /// The same view, with the shards of both durabilities at the quorum of the handle's own region.
-    /// A read crosses no link to another region. It finds the rows that have arrived here, and some
-    /// may never: the caller checks that nothing is missing.
+    /// Returns a view that accesses shards of both durabilities at the quorum of the handle's own
+    /// region, so that reads never cross regions. Reads return only the rows that have been
+    /// replicated here, and some rows may never arrive. The caller must check for gaps.
     fn here(&self) -> Arc<dyn Store>;
 
-    /// Why nothing new should be written to this shard now, in words for people; none: go on. It
-    /// asks nobody. What was begun may still be written, and so may everything that serving needs:
-    /// leases, fences, marks and rows.
+    /// Returns a human-readable reason if new writes to this shard should be rejected now. Performs
+    /// no I/O. Writes in progress may still complete, as may the writes needed to keep serving:
+    /// leases, fences, marks and projection rows.
     ///
-    /// A store that cannot tell says none.
+    /// A store that cannot detect such conditions returns `None`.
     fn refuses(&self, _shard: ShardId) -> Option<String> {
         None
     }
 }
 
-/// Why a store refused or failed.
+/// An error from a store operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    /// Too few replicas could be asked. Nothing was written.
+    /// Too few replicas were reachable. Nothing was written.
     #[error("{answering} of {needed} replicas of zone {} can be reached", zone.0)]
     Unavailable {
         /// The zone of the replicas.
         zone: ZoneId,
-        /// How many replicas the class asks for.
+        /// Number of replicas that the quorum requires.
         needed: usize,
-        /// How many answered.
+        /// Number of replicas that responded.
         answering: usize,
     },
-    /// The write was begun, but too few replicas confirmed it. It may be there now, later, or
-    /// never. The caller may repeat the same write unchanged.
+    /// The write was sent, but too few replicas confirmed it. It may take effect now, later, or
+    /// never. The caller may retry the same write unchanged.
     #[error("too few replicas confirmed the write: its outcome is unknown")]
     Unknown,
-    /// A replica holds bytes that nobody wrote, and the others could not make up for it. Nothing
-    /// was written.
+    /// A replica holds corrupt data, and the other replicas could not compensate. Nothing was
+    /// written.
     #[error("the replica in {} is damaged: {what}", region.0)]
     Corrupt {
         /// The region of the replica.
         region: RegionId,
-        /// What was found.
+        /// Description of the corruption.
         what: String,
     },
-    /// This handle's region was killed, or its store closed. A write may have happened.
+    /// This handle's region was killed, or its store was closed. A write may have taken effect.
     #[error("the store is closed")]
     Closed,
-    /// The handle's region, or the one it asks, may not hold data of this zone. Nothing was
+    /// The handle's region, or the region it addresses, may not hold data of this zone. Nothing was
     /// written.
     #[error("region {} is not in zone {}", region.0, zone.0)]
     NotInZone {
-        /// The region that is outside.
+        /// The region that is outside the zone.
         region: RegionId,
         /// The shard's zone.
         zone: ZoneId,
@@ -98,7 +99,7 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Whether the state may have changed although the operation failed.
+    /// Returns whether the failed operation may still have changed the stored state.
     #[must_use]
     pub fn may_have_written(&self) -> bool {
         match self {

@@ -1,50 +1,51 @@
-//! The embedded store: one machine, one process, a replica (a fjall database) for each region of
-//! the world. The default of `hearth up`.
+//! The embedded store: one process on one machine, with one replica (a fjall database) per region.
+//! `hearth up` uses it by default.
 //!
 //! ```text
-//! DIR/<region>/store/     fjall's database: tables log, lease, fence, mark, projection (keys: `cell`), and commit
-//! DIR/<region>/format     the number of the format (`format`)
-//! DIR/<region>/commits    how far its commits had come (`highwater`)
-//! DIR/<region>/damaged/   what was cut off or set aside, if anything ever was
+//! DIR/<region>/store/     fjall database: tables log, lease, fence, mark, projection (keys: `cell`), and commit
+//! DIR/<region>/format     format version (`format`)
+//! DIR/<region>/commits    high-water file with the last synced commit (`highwater`)
+//! DIR/<region>/damaged/   data that recovery truncated or moved aside, if any
 //! ```
 //!
-//! A region's folder holds data only of zones that include the region, and only its user may look
-//! into it. `store` is made as `store.new` and renamed when it is whole, after `format` and
-//! `commits`. So a start that is cut short anywhere leaves a folder that the next one continues
-//! with.
+//! A region's directory holds only data of zones that include the region, and is accessible only to
+//! its owner. `store` is created as `store.new` and renamed when complete, after `format` and
+//! `commits` exist. A startup that is interrupted at any point therefore leaves a directory from
+//! which the next startup can continue.
 //!
-//! **What it promises.** A write is confirmed by a replica after an fsync that covers it, and by the store when the class'
-//! quorum has confirmed it ([`crate::quorum`]). A process that is killed at any moment loses
-//! nothing confirmed. A file that was cut or in which bits have flipped is noticed when the store
-//! is opened: every commit is numbered and checksummed (`journal`, `highwater`), every table file
-//! has a checksum that is checked (`tables`), and every row has its own, checked whenever it is
-//! read. A replica that has lost something confirmed is healed from the others when they must have
-//! it, and otherwise the store refuses to open and says why and what to do
+//! **Guarantees.** A replica confirms a write after an fsync that covers it, and the store confirms
+//! it once the shard's quorum has ([`crate::quorum`]). Killing the process at any moment loses no
+//! confirmed write. Truncated files and flipped bits are detected when the store is opened: every
+//! commit is numbered and checksummed (`journal`, `highwater`), and every table file's checksum is
+//! verified (`tables`). Every row also has a checksum, which is verified on each read. A replica
+//! that has lost confirmed data is repaired from the other replicas if they are guaranteed to have
+//! that data. Otherwise opening fails with an error that explains the cause and the options
 //! ([`OpenError::Destroyed`], `recover`).
 //!
-//! **What it does not.** All replicas share one machine, and usually one disk: what it survives is the death of parts of
-//! the process and damage to some of its files. Damage of the last second before a power cut may go
-//! unnoticed (`highwater` says why).
+//! **Limitations.** All replicas share one machine and usually one disk, so the store only survives
+//! the failure of parts of the process and damage to some of its files. Damage to data written in
+//! the last second before a power failure may go undetected (see `highwater`).
 //!
-//! **Who runs.** A thread for each replica (`committer`), one for repairs, and fjall's own; no runtime is needed, so a
-//! region's tasks may be dropped with their runtime and its replica with them.
+//! **Threads.** There is one commit thread per replica (`committer`) and one repair thread, in
+//! addition to fjall's threads. The store needs no async runtime, so a region's runtime may be
+//! dropped together with its tasks and its replica.
 
 mod assess;
-mod care;
 mod commit;
 mod committer;
 mod engine;
 mod format;
+mod health;
 mod highwater;
 mod journal;
 mod linger;
 mod merge;
 mod queue;
 mod recover;
+mod region_replica;
 mod removal;
 mod repair;
 mod report;
-mod site;
 mod tables;
 mod trims;
 mod versions;
@@ -61,57 +62,70 @@ use wire::{RegionId, ZoneId};
 use self::assess::{Assessment, Files, Loss};
 use self::engine::{Engine, Sizes};
 use self::highwater::HighWaterMark;
-use self::recover::{Opened, Tried};
-use self::site::{Shared, Site};
+use self::recover::{OpenAttempt, Opened};
+use self::region_replica::{RegionReplica, Shared};
 use crate::cell::Table;
 use crate::contract::Store;
 use crate::quorum::{ConditionalWrites, Coordinator};
 
-pub use self::care::{Health, Reserve};
+/// The state of a region's replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RegionState {
+    /// The replica is serving.
+    Open,
+    /// The replica was killed and may be restored.
+    Killed,
+    /// The replica stopped because it could not write. It reopens automatically when it can.
+    Failed(String),
+    /// The store was closed, or has no such region.
+    Closed,
+}
+
+pub use self::health::{Health, Reserve};
 pub use self::report::{Finding, OpenError, OpenReport, RegionReport};
-pub use self::site::RegionState;
 
-/// A replica is looked after so often, and one that is behind is repaired after at most this.
+/// Interval of the replica health checks, and the longest delay before the repair of a lagging
+/// replica starts.
 const REPAIR_EVERY: Duration = Duration::from_secs(1);
-/// Orders over this are not heard; the next round repairs what they named.
-const REPAIR_ORDERS: usize = 256;
+/// Capacity of the repair queue. When it is full, the replica is marked as behind and repaired in
+/// the next round.
+const REPAIR_QUEUE_MAX: usize = 256;
 
-/// How long a message takes from one region to another, one way.
+/// Returns the one-way latency from one region to another.
 pub type Delay = Arc<dyn Fn(RegionId, RegionId) -> Duration + Send + Sync>;
 
-/// See [`Embedded::open`].
+/// Options for [`Embedded::open`].
 #[derive(Clone)]
 pub struct EmbeddedOptions {
-    /// The data directory. Created when absent.
+    /// The data directory. It is created if it does not exist.
     pub dir: PathBuf,
-    /// The regions and their names, which name their folders.
+    /// The regions and their names, which are used as directory names.
     pub regions: Vec<(RegionId, String)>,
-    /// The zones and the regions in which their data may rest.
+    /// The zones and the regions in which their data may be stored.
     pub zones: Vec<(ZoneId, Vec<RegionId>)>,
-    /// Makes the regions far from each other. Repair is not delayed. Default: none.
+    /// Simulated latency between regions. Repair is not delayed. Default: none.
     pub delay: Option<Delay>,
-    /// The longest that a replica waits for a fuller batch before it syncs; it waits at most a
-    /// quarter of what a sync takes. Default: 300 us.
+    /// Maximum time that a replica waits for more writes before syncing a batch. The wait is also
+    /// limited to a quarter of the average sync time. Default: 300 us.
     pub linger: Duration,
-    /// Block cache of each replica, bytes. Default: 16 MiB.
+    /// Size of each replica's block cache in bytes. Default: 16 MiB.
     pub cache_bytes: u64,
-    /// What each table of a replica keeps in memory before it writes it out, bytes. More makes the
-    /// next start slower: it replays them from the journal. Counts when a table is created.
-    /// Default: 12 MiB.
+    /// Memtable size of each table in bytes. A larger value slows down the next startup, which
+    /// replays memtables from the journal. Takes effect when a table is created. Default: 12 MiB.
     pub memtable_bytes: u64,
-    /// Whether every file is read and checked before the store opens: about a second for a
-    /// gigabyte. Default: yes.
+    /// Whether to read and verify every file before opening the store. This takes about one second
+    /// per gigabyte. Default: true.
     pub verify: bool,
-    /// Regions whose replicas may open although acknowledged records in them are destroyed.
-    /// Default: none.
+    /// Regions whose replicas may open even though they have lost acknowledged records. Default:
+    /// none.
     pub accept_loss: Vec<RegionId>,
-    /// What is kept free on the disk of each replica: below it nothing new is taken
+    /// Free space to keep on each replica's disk. Below it, new writes are rejected
     /// ([`Store::refuses`]).
     pub reserve: Reserve,
 }
 
 impl EmbeddedOptions {
-    /// With defaults.
+    /// Creates options with default settings.
     #[must_use]
     pub fn new(
         dir: impl Into<PathBuf>,
@@ -137,13 +151,13 @@ impl EmbeddedOptions {
         let known: BTreeMap<RegionId, &str> =
             self.regions.iter().map(|(id, name)| (*id, name.as_str())).collect();
         if known.len() != self.regions.len() {
-            return options("a region is named twice".to_owned());
+            return options("a region is listed twice".to_owned());
         }
         for name in known.values() {
             if name.is_empty()
                 || !name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_')
             {
-                return options(format!("region {name:?} cannot name a folder"));
+                return options(format!("region name {name:?} is not a valid directory name"));
             }
         }
         for (zone, regions) in &self.zones {
@@ -151,37 +165,35 @@ impl EmbeddedOptions {
                 return options(format!("zone {} has no region", zone.0));
             }
             if let Some(unknown) = regions.iter().find(|region| !known.contains_key(region)) {
-                return options(format!(
-                    "zone {} names region {}, which there is not",
-                    zone.0, unknown.0
-                ));
+                return options(format!("zone {} refers to unknown region {}", zone.0, unknown.0));
             }
         }
         Ok(())
     }
 }
 
-/// All replicas of a world, and the way to each.
+/// The embedded store, which holds the replicas of all regions.
 pub struct Embedded {
     shared: Arc<Shared>,
     conditional: Arc<ConditionalWrites>,
-    repairs: mpsc::SyncSender<RepairOrder>,
+    repairs: mpsc::SyncSender<RepairRequest>,
 }
 
-/// A region that may lack something, and whom to tell when it no longer does.
-struct RepairOrder {
+/// A request to repair a region's replica, with an optional channel that receives the number of
+/// repaired rows.
+struct RepairRequest {
     region: RegionId,
     done: Option<oneshot::Sender<u64>>,
 }
 
 impl Embedded {
-    /// Opens all replicas, after checking and where needed healing them. Blocks, for as long as
-    /// reading all files takes.
+    /// Verifies all replicas, repairs them where necessary, and opens them. Blocks while all files
+    /// are read.
     ///
     /// # Errors
-    /// [`OpenError`]: nothing is open then. No file of a refused replica was changed if its files
-    /// alone showed the loss; where only fjall could tell, it has cut torn tails and written out
-    /// its memory.
+    /// On [`OpenError`], no replica is open. If the files alone revealed the loss, the rejected
+    /// replica is unchanged. If only fjall could detect the loss, fjall has already truncated torn
+    /// journal tails and flushed its memtables.
     pub fn open(options: EmbeddedOptions) -> Result<(Arc<Self>, OpenReport), OpenError> {
         options.check()?;
         let mut opened = open_all(&options)?;
@@ -201,7 +213,7 @@ impl Embedded {
         }
         boot += 1;
         let clean = opened.values().all(|opened| opened.clean);
-        let (repairs, orders) = mpsc::sync_channel(REPAIR_ORDERS);
+        let (repairs, requests) = mpsc::sync_channel(REPAIR_QUEUE_MAX);
         let shared = Arc::new(Shared::new(options));
         for site in shared.sites() {
             let Some(mut opened) = opened.remove(&site.region) else { continue };
@@ -213,20 +225,21 @@ impl Embedded {
             opened.highwater.rewrite(begin).map_err(io)?;
             site.start(opened, shared.linger, |_| true).map_err(io)?;
         }
-        shared.look_after();
-        spawn_repairs(&shared, orders)?;
+        shared.check_health();
+        spawn_repairs(&shared, requests)?;
         let this = Self { conditional: Arc::new(ConditionalWrites::new(boot)), shared, repairs };
         if !clean {
-            // What a crash left on some replicas only: projections and marks that waited for no
-            // disk, copies on their way.
+            // After a crash, unsynced projections and marks and writes that were still being
+            // replicated may exist on only some replicas.
             for site in this.shared.sites() {
-                this.order(site.region, None);
+                this.request_repair(site.region, None);
             }
         }
         Ok((Arc::new(this), report))
     }
 
-    /// A region's handle. It outlives kills and restores of the region.
+    /// Returns the store handle of a region. The handle stays valid when the region is killed and
+    /// restored.
     #[must_use]
     pub fn store(&self, region: RegionId) -> Arc<dyn Store> {
         Arc::new(Coordinator {
@@ -238,27 +251,28 @@ impl Embedded {
         })
     }
 
-    /// Drops a region's replica at once, mid-write: operations of its handles fail with
-    /// [`StoreError::Closed`](crate::StoreError::Closed), those of others no longer reach it, what
-    /// was waiting to be written is forgotten.
+    /// Stops a region's replica immediately, even in the middle of a write, and discards its queued
+    /// writes. Operations on the region's handles fail with
+    /// [`StoreError::Closed`](crate::StoreError::Closed), and other regions can no longer reach the
+    /// replica.
     pub fn kill(&self, region: RegionId) {
         if let Some(site) = self.shared.site(region) {
             site.kill(RegionState::Killed);
         }
         if self.shared.is_wide() {
-            // What it had on its way to the others may not arrive, if its tasks end too.
+            // Writes in flight from this region to the others may be lost if its tasks also stop.
             for other in self.shared.sites().filter(|other| other.region != region) {
                 other.behind.store(true, Ordering::Release);
             }
         }
     }
 
-    /// Opens a killed region's replica again: it serves at once, and has caught up on what it
-    /// missed when this returns. Returns how many rows that were. A region that is open is only
+    /// Reopens a killed region's replica. The replica serves immediately and has caught up when
+    /// this returns. If the region is already open, it is only repaired. Returns the number of rows
     /// repaired.
     ///
     /// # Errors
-    /// As [`Embedded::open`]; the region tenures closed then.
+    /// Same as [`Embedded::open`]. The region stays closed after an error.
     pub async fn restore(self: &Arc<Self>, region: RegionId) -> Result<u64, OpenError> {
         if let Some(site) = self.shared.site(region)
             && site.state() != RegionState::Open
@@ -273,24 +287,24 @@ impl Embedded {
             })??;
         }
         let (done, repaired) = oneshot::channel();
-        self.order(region, Some(done));
+        self.request_repair(region, Some(done));
         Ok(repaired.await.unwrap_or(0))
     }
 
-    /// How a region's replica is.
+    /// Returns the health of a region's replica.
     #[must_use]
     pub fn health(&self, region: RegionId) -> Option<Health> {
-        self.shared.site(region).map(Site::health)
+        self.shared.site(region).map(RegionReplica::health)
     }
 
-    /// Whether a region's replica serves.
+    /// Returns the state of a region's replica.
     #[must_use]
     pub fn status(&self, region: RegionId) -> RegionState {
-        self.shared.site(region).map_or(RegionState::Closed, Site::state)
+        self.shared.site(region).map_or(RegionState::Closed, RegionReplica::state)
     }
 
-    /// What the files of each table of a region's replica take, bytes. What stands in journals
-    /// alone does not count. None when the replica is not open.
+    /// Returns the size on disk of each table of a region's replica, in bytes. Data that is only in
+    /// journals is not counted. Returns `None` if the replica is not open.
     #[must_use]
     pub fn table_bytes(&self, region: RegionId) -> Option<BTreeMap<&'static str, u64>> {
         let engine = self.shared.site(region)?.engine().ok()?;
@@ -298,16 +312,16 @@ impl Embedded {
         Some(Table::ALL.into_iter().map(bytes).collect())
     }
 
-    /// Closes everything in order: what was handed in is written first. Blocks.
+    /// Writes all submitted data and closes all replicas. Blocks until done.
     pub fn close(&self) {
         for site in self.shared.sites() {
-            // Between far regions something may still be on its way.
+            // With simulated latency, writes may still be in flight between regions.
             site.close(!self.shared.is_wide());
         }
     }
 
-    fn order(&self, region: RegionId, done: Option<oneshot::Sender<u64>>) {
-        if self.repairs.try_send(RepairOrder { region, done }).is_err()
+    fn request_repair(&self, region: RegionId, done: Option<oneshot::Sender<u64>>) {
+        if self.repairs.try_send(RepairRequest { region, done }).is_err()
             && let Some(site) = self.shared.site(region)
         {
             site.behind.store(true, Ordering::Release);
@@ -327,17 +341,18 @@ impl Drop for Embedded {
 }
 
 fn open_all(options: &EmbeddedOptions) -> Result<HashMap<RegionId, Opened>, OpenError> {
-    let sites: Vec<recover::Site<'_>> =
-        options.regions.iter().map(|(region, name)| recover_site(options, *region, name)).collect();
-    let mut assessments: Vec<Assessment> = at_once(sites.iter().collect(), recover::Site::assess)
-        .into_iter()
-        .collect::<Result<_, _>>()?;
+    let sites: Vec<recover::Recovery<'_>> =
+        options.regions.iter().map(|(region, name)| recovery_of(options, *region, name)).collect();
+    let mut assessments: Vec<Assessment> =
+        in_parallel(sites.iter().collect(), recover::Recovery::assess)
+            .into_iter()
+            .collect::<Result<_, _>>()?;
     let pairs: Vec<(RegionId, &Assessment)> =
         sites.iter().map(|s| s.region).zip(&assessments).collect();
     let late: Vec<Option<Loss>> = sites
         .iter()
         .zip(&assessments)
-        .map(|(s, a)| if a.is_new { recover::is_late(s, &pairs) } else { None })
+        .map(|(s, a)| if a.is_new { recover::loss_of_new_replica(s, &pairs) } else { None })
         .collect();
     for (assessment, late) in assessments.iter_mut().zip(late) {
         if let Some(late) = late {
@@ -346,13 +361,13 @@ fn open_all(options: &EmbeddedOptions) -> Result<HashMap<RegionId, Opened>, Open
     }
     let mut whole = HashMap::new();
     let mut lost = Vec::new();
-    let tries = at_once(sites.iter().zip(assessments).collect(), |(site, assessment)| {
+    let tries = in_parallel(sites.iter().zip(assessments).collect(), |(site, assessment)| {
         (site, site.open_whole(assessment))
     });
     for (site, tried) in tries {
         match tried? {
-            Tried::Whole(opened) => _ = whole.insert(site.region, opened),
-            Tried::Lost(assessment, loss) => lost.push((site, assessment, loss)),
+            OpenAttempt::Intact(opened) => _ = whole.insert(site.region, opened),
+            OpenAttempt::Lost(assessment, loss) => lost.push((site, assessment, loss)),
         }
     }
     let others: Vec<(RegionId, Arc<Engine>)> =
@@ -369,9 +384,9 @@ fn open_all(options: &EmbeddedOptions) -> Result<HashMap<RegionId, Opened>, Open
     Ok(whole)
 }
 
-/// Does the work of every region at once. Opening takes a processor for as long as its journals are
-/// replayed.
-fn at_once<T: Send, R: Send>(regions: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
+/// Runs `work` for all regions in parallel, because replaying a replica's journals on opening is
+/// CPU-bound.
+fn in_parallel<T: Send, R: Send>(regions: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
     let work = &work;
     std::thread::scope(|scope| {
         let threads: Vec<_> =
@@ -383,13 +398,13 @@ fn at_once<T: Send, R: Send>(regions: Vec<T>, work: impl Fn(T) -> R + Sync) -> V
     })
 }
 
-fn recover_site<'a>(
+fn recovery_of<'a>(
     options: &EmbeddedOptions,
     region: RegionId,
     name: &'a str,
-) -> recover::Site<'a> {
+) -> recover::Recovery<'a> {
     let zones = options.zones.iter().filter(|(_, regions)| regions.contains(&region));
-    recover::Site {
+    recover::Recovery {
         region,
         name,
         files: Files { dir: options.dir.join(name) },
@@ -400,29 +415,29 @@ fn recover_site<'a>(
     }
 }
 
-/// One thread looks after the replicas and does all repairs, one after the other: what is ordered,
-/// and once a second whatever is known to be behind.
+/// Spawns the thread that checks replica health and runs all repairs sequentially: requested
+/// repairs and, once per second, those of replicas known to be behind.
 fn spawn_repairs(
     shared: &Arc<Shared>,
-    orders: mpsc::Receiver<RepairOrder>,
+    requests: mpsc::Receiver<RepairRequest>,
 ) -> Result<(), OpenError> {
     let shared = Arc::downgrade(shared);
     let work = move || {
-        // What a stop in the middle has left.
+        // Finish any removal that the last shutdown interrupted.
         if let Some(shared) = shared.upgrade() {
             shared.remove_trimmed();
         }
         let mut looked = Instant::now();
         loop {
-            let order = orders.recv_timeout(REPAIR_EVERY);
+            let request = requests.recv_timeout(REPAIR_EVERY);
             let Some(shared) = shared.upgrade() else { return };
             if looked.elapsed() >= REPAIR_EVERY {
-                shared.look_after();
+                shared.check_health();
                 shared.remove_trimmed();
                 looked = Instant::now();
             }
-            match order {
-                Ok(RepairOrder { region, done }) => {
+            match request {
+                Ok(RepairRequest { region, done }) => {
                     let count = shared.repair(region);
                     if let Some(done) = done {
                         let _ = done.send(count);

@@ -1,19 +1,19 @@
-//! A store with something between it and its callers.
+//! Middleware for a store.
 //!
-//! Tests and the simulator change a few operations of a store and pass the rest through. A
-//! [`Layer`] has a method for every operation of the contract, each of which passes it on; a layer
-//! overrides what it changes, and [`Layered`] makes a [`Store`] of it. [`Layer::run`] sees every
-//! operation that is passed on.
+//! Tests and the simulator intercept a few operations of a store and forward the rest. [`Layer`]
+//! has a method for every operation of the contract, which forwards the operation by default. A
+//! layer overrides the methods that it wants to change, and [`Layered`] turns it into a [`Store`].
+//! Every forwarded operation passes through [`Layer::run`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use conversation::dedupe::Seen;
+use conversation::dedupe::DedupeEntry;
 use conversation::log::LogRow;
 use conversation::projection::{ChangeEntry, InboxRow, StampedRow};
-use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, Needed};
+use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, RequiredMessage};
 use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Lease, Nonce};
 use futures_util::future::BoxFuture;
 use wire::change::Recorded;
@@ -27,7 +27,7 @@ use crate::contract::{
     CoreKey, Heads, Leases, Log, Mark, Marks, Projections, ScanPage, Store, StoreError, Unread,
 };
 
-/// A [`Layer`] over a store.
+/// Adapts a [`Layer`] to the [`Store`] trait.
 pub struct Layered<L>(pub L);
 
 impl<L: Layer> Store for Layered<L> {
@@ -44,28 +44,30 @@ impl<L: Layer> Store for Layered<L> {
     }
 }
 
-/// An operation on its way to the store below.
+/// An operation that is being forwarded to the underlying store.
 pub type Operation<T> = BoxFuture<'static, Result<T, StoreError>>;
 
-/// The operations of the contract, named once; the traits say what each is. An argument that the
-/// contract borrows is written `ref &`: the operation takes its own copy of it.
+/// Generates [`Layer`] from one list of the contract's operations, which are documented on their
+/// traits. A borrowed argument is written `ref &`, and the operation takes an owned copy of it.
 macro_rules! layer {
     ($( $group:ident { $(
         fn $name:ident($( $arg:ident: $(ref $amp:tt)? $ty:ty ),*) -> $out:ty;
     )* } )*) => {
-        /// What stands between a store and its callers. Every method passes the operation on.
+        /// Middleware between a store and its callers. By default, every method forwards the
+        /// operation.
         ///
         /// # Errors
-        /// Every method: [`StoreError`].
+        /// Every method can fail with a [`StoreError`].
         #[async_trait]
         pub trait Layer: Send + Sync + Sized + 'static {
-            /// The store below.
+            /// Returns the underlying store.
             fn below(&self) -> &Arc<dyn Store>;
 
-            /// The same layer over another view of the store ([`Store::at`], [`Store::here`]).
+            /// Returns the same layer over another view of the store ([`Store::at`],
+            /// [`Store::here`]).
             fn over(&self, below: Arc<dyn Store>) -> Self;
 
-            /// Runs an operation that is passed on.
+            /// Runs a forwarded operation.
             async fn run<T: Send + 'static>(
                 &self,
                 operation: Operation<T>,
@@ -142,7 +144,7 @@ layer! {
             to_seq: u64,
             limit: usize
         ) -> Vec<u64>;
-        fn message(id: ConversationId, needed: ref & Needed) -> LoadedMessage;
+        fn message(id: ConversationId, needed: ref & RequiredMessage) -> LoadedMessage;
         fn notes(
             id: ConversationId,
             from_seq: u64,
@@ -159,7 +161,7 @@ layer! {
             id: ConversationId,
             sender: ref & UserId,
             client_msg_id: ref & ClientMsgId
-        ) -> Option<Seen>;
+        ) -> Option<DedupeEntry>;
         fn client_msg_ids(
             id: ConversationId,
             sender: ref & UserId,
@@ -170,7 +172,7 @@ layer! {
         fn conversations(shard: ShardId, after: Option<ConversationId>) -> ScanPage;
         fn reads(id: ConversationId, user: Option<UserId>) -> Vec<Receipt>;
         fn delivered(id: ConversationId, user: Option<UserId>) -> Vec<Receipt>;
-        fn glimpses(user: ref & UserId, of: ref & [Unread]) -> Vec<InboxPreview>;
+        fn inbox_previews(user: ref & UserId, of: ref & [Unread]) -> Vec<InboxPreview>;
         fn read_cursors(user: ref & UserId, ids: ref & [ConversationId]) -> Vec<u64>;
     }
 }

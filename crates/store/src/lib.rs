@@ -1,16 +1,17 @@
-//! The durable log and its projections: one contract, three stores, one conformance suite.
+//! The durable log and its projections: one contract, three implementations and one conformance
+//! suite.
 //!
-//! `core-region` appends a frame here before it acknowledges anything, and projects it afterwards.
-//! An edge never knows this crate.
+//! `core-region` appends a frame to the store before it acknowledges anything, and projects the
+//! frame afterwards. Edges never depend on this crate.
 //!
-//! | module | what |
+//! | module | contents |
 //! |---|---|
-//! | [`contract`] | the promises of every store: [`Store`] |
-//! | [`layer`] | something between a store and its callers, for tests and the simulator |
-//! | [`conformance`] | the suite that every store passes |
-//! | [`embedded`] | one machine: a fjall database for each region, with checks and repair |
-//! | [`scylla`] | many machines: a ScyllaDB or Cassandra cluster with a datacenter in each region |
-//! | [`simulated`] | in memory, on virtual time: for the checker and the simulator |
+//! | [`contract`] | the [`Store`] trait and the guarantees of every implementation |
+//! | [`layer`] | store middleware for tests and the simulator |
+//! | [`conformance`] | the test suite that every store passes |
+//! | [`embedded`] | single machine: one fjall database per region, with verification and repair |
+//! | [`scylla`] | multiple machines: a ScyllaDB or Cassandra cluster with a datacenter in each region |
+//! | [`simulated`] | in memory and on virtual time, for the checker and the simulator |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

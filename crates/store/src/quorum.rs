@@ -1,15 +1,16 @@
-//! One region's view of the replicas: which replicas an operation asks, and when enough have
-//! answered. The embedded and the simulated store share it and differ only in their [`Replicas`].
+//! Quorum coordination from one region: which replicas an operation contacts, and how many must
+//! respond. The embedded and the simulated store share this module and differ only in their
+//! [`Replicas`].
 //!
-//! | durability | a write is done when | a read asks |
+//! | durability | a write completes when | a read queries |
 //! |---|---|---|
 //! | multi-region | a majority of the zone's regions have it on disk | a majority, and merges by stamp |
-//! | single-region | the handle's region has it on disk; the others of the zone get it later | the handle's region |
+//! | single-region | the handle's region has it on disk; the zone's other regions receive it asynchronously | the handle's region |
 //!
-//! Conditional writes ask a majority of the zone for either durability ([`conditional`]).
+//! Conditional writes use a majority of the zone for both durabilities ([`conditional`]).
 //!
-//! Nothing of a zone is ever sent to a region outside it: only [`Coordinator::regions`] names
-//! targets.
+//! A zone's data is never sent to a region outside the zone, because all targets come from
+//! [`Coordinator::regions`].
 
 mod conditional;
 mod handle;
@@ -31,7 +32,7 @@ use crate::contract::StoreError;
 
 pub(crate) use conditional::ConditionalWrites;
 
-/// Cells that one replica writes together or not at all.
+/// Cells that a replica writes atomically.
 #[derive(Debug)]
 pub(crate) struct Write {
     pub(crate) zone: ZoneId,
@@ -42,68 +43,70 @@ pub(crate) struct Write {
 /// When a replica may confirm a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sync {
-    /// When it is on disk. The durability tells who else has it, so what a replica must not lose.
+    /// Once the write is on disk. The durability determines which other replicas have the write,
+    /// and thus whether this replica can afford to lose it.
     Disk(Durability),
-    /// When it can be read.
+    /// Once the write is readable.
     Memory,
 }
 
-/// Why a replica did not do it.
+/// An error from one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ReplicaError {
-    /// Killed, cut off, or silent for too long.
+    /// The replica was killed, is partitioned, or timed out.
     Gone,
-    /// Its queue is full. Nothing was written.
+    /// The replica's queue is full. Nothing was written.
     Overloaded,
-    /// It holds bytes that nobody wrote.
+    /// The replica holds corrupt data.
     Damaged(String),
 }
 
-/// How a read asks replicas, nearest first, until enough have answered.
+/// The order and concurrency with which a read queries replicas, nearest first, until enough have
+/// responded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asking {
-    /// One after the other: they answer at once.
+pub(crate) enum ReadStrategy {
+    /// Query one replica at a time, because replicas respond immediately.
     OneByOne,
-    /// As many as are needed, and one more for each that fails.
+    /// Query as many replicas as needed, and one more for each failure.
     Needed,
-    /// All: some will never answer.
+    /// Query all replicas, because some may never respond.
     All,
 }
 
-/// A part of a table, in key order.
+/// A range scan of a table, in key order.
 #[derive(Clone, Debug)]
 pub(crate) struct Scan {
     pub(crate) table: Table,
-    /// Inclusive.
+    /// Inclusive lower bound.
     pub(crate) from: Vec<u8>,
-    /// Exclusive.
+    /// Exclusive upper bound.
     pub(crate) to: Vec<u8>,
     pub(crate) limit: usize,
 }
 
-/// The replicas of all regions, and the ways to them.
+/// The replicas of all regions and the transport between them.
 #[async_trait]
 pub(crate) trait Replicas: Clone + Send + std::marker::Sync + 'static {
-    /// The regions in which a zone's data may rest.
+    /// Returns the regions in which a zone's data may be stored.
     fn zone(&self, zone: ZoneId) -> Option<Arc<[RegionId]>>;
 
-    /// Whether this region's replica is open. If not, its handle fails.
+    /// Returns whether this region's replica is open. If it is not, the region's handle fails.
     fn is_open(&self, region: RegionId) -> bool;
 
-    /// Whether a write would be sent.
+    /// Returns whether a write from `from` to `to` would be sent.
     fn is_reachable(&self, from: RegionId, to: RegionId) -> bool;
 
-    /// Why this replica should get nothing new, if it says so.
+    /// Returns the reason why this replica should receive no new writes, if it reports one.
     fn refuses(&self, _region: RegionId) -> Option<String> {
         None
     }
 
-    /// The time of one round trip: reads ask the nearest first.
+    /// Returns the latency between two regions. Reads query the nearest replicas first.
     fn distance(&self, from: RegionId, to: RegionId) -> Duration;
 
-    fn asking(&self) -> Asking;
+    fn read_strategy(&self) -> ReadStrategy;
 
-    /// Starts a write at once; dropping the future does not stop it.
+    /// Starts a write immediately. Dropping the future does not cancel the write.
     fn write(
         &self,
         from: RegionId,
@@ -111,7 +114,8 @@ pub(crate) trait Replicas: Clone + Send + std::marker::Sync + 'static {
         write: &Arc<Write>,
     ) -> BoxFuture<'static, Result<(), ReplicaError>>;
 
-    /// Writes when there is time, through a bounded queue. Repair brings what does not fit.
+    /// Replicates a write asynchronously through a bounded queue. Writes that do not fit are left
+    /// to repair.
     fn write_later(&self, from: RegionId, to: RegionId, write: &Arc<Write>);
 
     async fn get(
@@ -134,20 +138,21 @@ pub(crate) trait Replicas: Clone + Send + std::marker::Sync + 'static {
 pub(crate) struct Coordinator<R> {
     pub(crate) replicas: R,
     pub(crate) region: RegionId,
-    /// Where single-region shards are read and written: the same, unless the caller named another.
+    /// The region in which single-region shards are read and written. Equal to `region` unless the
+    /// caller selected another.
     pub(crate) at: RegionId,
-    /// Multi-region shards are read and written there too.
+    /// Whether multi-region shards are also read and written in `at` alone.
     pub(crate) is_local: bool,
     pub(crate) conditional: Arc<ConditionalWrites>,
 }
 
-/// The replicas that an operation asks.
+/// The replicas that an operation contacts.
 struct Quorum {
     zone: ZoneId,
-    /// Nearest first.
+    /// Sorted by distance, nearest first.
     members: Vec<RegionId>,
     needed: usize,
-    /// They get writes too, but nobody waits for them.
+    /// Replicas that receive writes asynchronously.
     later: Vec<RegionId>,
 }
 
@@ -167,7 +172,8 @@ impl<R: Replicas> Coordinator<R> {
         })
     }
 
-    /// The regions of the zone, if both this region and the one the row is about are among them.
+    /// Returns the regions of the zone, after checking that they include this region and the region
+    /// `about`, which the row refers to.
     fn regions(&self, zone: ZoneId, about: RegionId) -> Result<Arc<[RegionId]>, StoreError> {
         let outside = StoreError::NotInZone { region: self.region, zone };
         let regions = self.replicas.zone(zone).ok_or_else(|| outside.clone())?;
@@ -183,7 +189,7 @@ impl<R: Replicas> Coordinator<R> {
         Quorum { zone, needed: regions.len() / 2 + 1, members, later: Vec::new() }
     }
 
-    /// For conditional writes: a majority of the zone, whatever the durability.
+    /// Returns the quorum for conditional writes: a majority of the zone, regardless of durability.
     fn zone_majority(&self, zone: ZoneId, about: RegionId) -> Result<Quorum, StoreError> {
         Ok(self.majority(zone, &self.regions(zone, about)?))
     }
@@ -214,7 +220,7 @@ impl<R: Replicas> Coordinator<R> {
         if confirmed { Ok(()) } else { Err(StoreError::Unknown) }
     }
 
-    /// Asks until `needed` replicas have answered.
+    /// Queries replicas until `needed` of them have responded.
     async fn read<'a, T, F>(
         &'a self,
         quorum: &Quorum,
@@ -228,10 +234,10 @@ impl<R: Replicas> Coordinator<R> {
             let answer = ask(to);
             async move { (to, answer.await) }
         };
-        let at_once = match self.replicas.asking() {
-            Asking::OneByOne => 1,
-            Asking::Needed => quorum.needed,
-            Asking::All => quorum.members.len(),
+        let at_once = match self.replicas.read_strategy() {
+            ReadStrategy::OneByOne => 1,
+            ReadStrategy::Needed => quorum.needed,
+            ReadStrategy::All => quorum.members.len(),
         };
         let mut asked: FuturesUnordered<_> = waiting.by_ref().take(at_once).map(ask).collect();
         let mut answers = Vec::with_capacity(quorum.needed);
@@ -285,7 +291,7 @@ impl<R: Replicas> Coordinator<R> {
     }
 }
 
-/// Whether at least `needed` of these succeed; returns as soon as that is known.
+/// Returns whether at least `needed` of the writes succeed, as soon as the outcome is certain.
 async fn enough(
     mut begun: Vec<BoxFuture<'static, Result<(), ReplicaError>>>,
     needed: usize,
@@ -313,8 +319,9 @@ fn newer(a: Stored, b: Stored) -> Stored {
     if b.beats(&a) { b } else { a }
 }
 
-/// Merges sorted lists into one, each key once. Lists may be cut at `limit`, and the result is too:
-/// a key that a list lacks behind its cut lies behind the cut of the result.
+/// Merges sorted lists into one list with unique keys, truncated to `limit`. The inputs may be
+/// truncated to `limit` too: any key beyond an input's truncation point is also beyond that of the
+/// result.
 fn merge(mut lists: Vec<Vec<(Bytes, Stored)>>, limit: usize) -> Vec<(Bytes, Stored)> {
     if lists.len() == 1
         && let Some(one) = lists.pop()
@@ -360,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_is_enough_and_its_absence_is_known_early() {
+    fn a_quorum_write_completes_as_soon_as_its_outcome_is_certain() {
         let ok = || futures_util::future::ready(Ok(())).boxed();
         let gone = || futures_util::future::ready(Err(ReplicaError::Gone)).boxed();
         let silent = || futures_util::future::pending().boxed();

@@ -1,7 +1,7 @@
-//! Projections over rows: every read of the contract, written once for all stores.
+//! Implements every projection read of the contract on top of generic rows, once for all stores.
 //!
-//! A store keeps [`StampedRow`]s and knows no type of row. It says how it writes and finds them
-//! ([`Rows`]); what they mean stands here and in [`conversation::projection`].
+//! A store holds [`StampedRow`]s without knowing their types, and only implements writing and
+//! looking them up ([`Rows`]). This module and [`conversation::projection`] interpret them.
 
 mod inbox;
 mod notes;
@@ -12,13 +12,13 @@ use std::ops::RangeInclusive;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use conversation::dedupe::Seen;
+use conversation::dedupe::DedupeEntry;
 pub(crate) use conversation::projection::Kind;
 use conversation::projection::{
     ChangeEntry, ChangeRow, ClusteringKey, DedupeRow, InboxRow, MessageRow, Partition, Projection,
     ReplyRow, RowId, StampedRow, with_messages,
 };
-use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, Needed};
+use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, RequiredMessage};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use wire::change::Recorded;
 use wire::command::{InboxPreview, MessageAnnotations};
@@ -27,36 +27,36 @@ use wire::{ClientMsgId, ConversationId, ConversationKind, Position, RegionId, Sh
 
 use crate::contract::{ConversationRef, Heads, Projections, ScanPage, StoreError, Unread};
 
-/// So many bytes of messages are decoded in one piece. Then other tasks have their turn.
+/// Number of message bytes to decode before yielding to other tasks.
 const SLICE_BYTES: usize = 64 * 1024;
 
-/// Rows of one answer at most.
+/// Maximum number of rows in one result.
 pub(crate) const ROWS_MAX: usize = 16_384;
-/// Conversations of one page of a scan.
+/// Number of conversations per scan page.
 const SCAN_PAGE: usize = 1_000;
-/// Reads of one question that run at once.
-const READS_AT_ONCE: usize = 32;
+/// Maximum number of concurrent reads for one query.
+const CONCURRENT_READS_MAX: usize = 32;
 
-/// How a store keeps rows.
+/// The row storage that each store implements.
 #[async_trait]
 pub(crate) trait Rows: Send + Sync + 'static {
-    /// For errors.
+    /// Returns the handle's region, for use in errors.
     fn region(&self) -> RegionId;
 
-    /// Writes them at the quorum of the shard's class. Not fsynced.
+    /// Writes rows at the shard's quorum. Not fsynced.
     async fn write_rows(&self, shard: ShardId, rows: Vec<StampedRow>) -> Result<(), StoreError>;
 
     async fn row(&self, id: &RowId) -> Result<Option<Bytes>, StoreError>;
 
-    /// All rows of these kinds of [`Partition::Conversation`], those of one kind in the order of
-    /// their keys.
+    /// Returns all rows of these kinds in a [`Partition::Conversation`]. Rows of the same kind are
+    /// in key order.
     async fn rows_of(
         &self,
         id: ConversationId,
         kinds: &[Kind],
     ) -> Result<Vec<(Kind, Bytes)>, StoreError>;
 
-    /// The rows of a bucket whose numbers lie in the range, ascending, at most `limit`.
+    /// Returns at most `limit` rows of a bucket whose numbers are in the range, in ascending order.
     async fn numbered(
         &self,
         kind: Kind,
@@ -65,8 +65,8 @@ pub(crate) trait Rows: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<(u64, Bytes)>, StoreError>;
 
-    /// The rows of a bucket whose keys lie from the first of these to before the second, in the
-    /// order of their keys, at most `limit`. No row has the second key.
+    /// Returns at most `limit` rows of a bucket, from the first key up to but excluding the second,
+    /// in key order. The second key must not be the key of a row.
     async fn between(
         &self,
         kind: Kind,
@@ -75,7 +75,7 @@ pub(crate) trait Rows: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<Bytes>, StoreError>;
 
-    /// The clustering keys of a kind in a [`Partition::Sender`], in any order, at most `limit`.
+    /// Returns at most `limit` clustering keys of a kind in a [`Partition::Sender`], in any order.
     async fn keys(
         &self,
         kind: Kind,
@@ -83,7 +83,7 @@ pub(crate) trait Rows: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<Vec<u8>>, StoreError>;
 
-    /// At most `limit` conversations of the shard's zone, in an order of the store's own.
+    /// Returns at most `limit` conversations of the shard's zone, in a store-specific order.
     async fn scan(
         &self,
         shard: ShardId,
@@ -92,7 +92,8 @@ pub(crate) trait Rows: Send + Sync + 'static {
     ) -> Result<Vec<ConversationId>, StoreError>;
 }
 
-/// The checksum of the row was right, so a version wrote it that this one cannot read.
+/// Returns the error for an undecodable row. Its checksum was valid, so an incompatible version
+/// must have written it.
 fn unreadable(rows: &impl Rows, kind: Kind) -> StoreError {
     StoreError::Corrupt {
         region: rows.region(),
@@ -125,7 +126,7 @@ async fn load(
     Ok(loaded)
 }
 
-/// Changes after a ver, up to the first that is missing.
+/// Reads the changes after `after_ver`, stopping at the first gap.
 async fn change_entries(
     rows: &impl Rows,
     id: ConversationId,
@@ -152,8 +153,8 @@ async fn change_entries(
     Ok(entries)
 }
 
-/// These seqs, which ascend, as few ranges, with a few others between them: an edit names a message that may be
-/// far from the others.
+/// Groups ascending seqs into few ranges, allowing small gaps within a range. Several ranges are
+/// needed because an edit may refer to a message far from the others.
 fn runs(seqs: &[u64]) -> Vec<(u64, u64)> {
     const BETWEEN_MAX: u64 = 64;
     let mut runs: Vec<(u64, u64)> = Vec::new();
@@ -166,7 +167,7 @@ fn runs(seqs: &[u64]) -> Vec<(u64, u64)> {
     runs
 }
 
-#[allow(private_bounds, reason = "only the stores of this crate are made of rows")]
+#[allow(private_bounds, reason = "only the stores in this crate implement `Rows`")]
 #[async_trait]
 impl<S: Rows> Projections for S {
     async fn project(&self, shard: ShardId, rows: Vec<StampedRow>) -> Result<(), StoreError> {
@@ -188,7 +189,8 @@ impl<S: Rows> Projections for S {
                 kinds.retain(|kind| ![Kind::Member, Kind::Role].contains(kind));
                 kinds.extend([Kind::Setting, Kind::Pins, Kind::Invite]);
             }
-            // It may be there before it is opened: one of the two has blocked the other.
+            // A direct conversation can have rows before it is opened, if one user has blocked the
+            // other.
             ConversationKind::Direct => kinds.extend([Kind::Pins, Kind::Block]),
             ConversationKind::People => kinds.push(Kind::Listed),
             ConversationKind::Registry => kinds.push(Kind::Entry),
@@ -222,7 +224,7 @@ impl<S: Rows> Projections for S {
             let (bucket, left) = (Partition::bucket(id, from), ROWS_MAX - out.len());
             let seqs = from..=end.min(to_seq);
             let found = self.numbered(Kind::Message, &bucket, seqs, left).await?;
-            // Seqs are dense: behind an empty bucket there is nothing.
+            // Seqs have no gaps, so nothing follows an empty bucket.
             if found.is_empty() {
                 break;
             }
@@ -299,7 +301,7 @@ impl<S: Rows> Projections for S {
     async fn message(
         &self,
         id: ConversationId,
-        needed: &Needed,
+        needed: &RequiredMessage,
     ) -> Result<LoadedMessage, StoreError> {
         notes::message(self, id, needed).await
     }
@@ -319,7 +321,7 @@ impl<S: Rows> Projections for S {
         id: ConversationId,
         sender: &UserId,
         client_msg_id: &ClientMsgId,
-    ) -> Result<Option<Seen>, StoreError> {
+    ) -> Result<Option<DedupeEntry>, StoreError> {
         let partition = Partition::Sender(id, sender.clone());
         one::<DedupeRow>(self, partition, ClusteringKey::Send(client_msg_id.clone())).await
     }
@@ -350,7 +352,7 @@ impl<S: Rows> Projections for S {
             Ok(loaded.head.map(|head| Heads { head, last_message, new_name }))
         };
         let reads: Vec<_> = ids.iter().map(|&id| one(id)).collect();
-        stream::iter(reads).buffered(READS_AT_ONCE).try_collect().await
+        stream::iter(reads).buffered(CONCURRENT_READS_MAX).try_collect().await
     }
 
     async fn conversations(
@@ -370,7 +372,7 @@ impl<S: Rows> Projections for S {
         let of_class = ids.into_iter().filter(|id| id.shard.durability == shard.durability);
         let reads: Vec<_> = of_class.map(one).collect();
         let met: Vec<Option<ConversationRef>> =
-            stream::iter(reads).buffered(READS_AT_ONCE).try_collect().await?;
+            stream::iter(reads).buffered(CONCURRENT_READS_MAX).try_collect().await?;
         Ok(ScanPage { met: met.into_iter().flatten().collect(), next })
     }
 
@@ -390,13 +392,14 @@ impl<S: Rows> Projections for S {
         receipts::delivered(self, id, user).await
     }
 
-    async fn glimpses(
+    async fn inbox_previews(
         &self,
         user: &UserId,
         of: &[Unread],
     ) -> Result<Vec<InboxPreview>, StoreError> {
-        let reads: Vec<_> = of.iter().map(|&unread| inbox::glimpse(self, user, unread)).collect();
-        stream::iter(reads).buffered(READS_AT_ONCE).try_collect().await
+        let reads: Vec<_> =
+            of.iter().map(|&unread| inbox::inbox_preview(self, user, unread)).collect();
+        stream::iter(reads).buffered(CONCURRENT_READS_MAX).try_collect().await
     }
 
     async fn read_cursors(
@@ -409,6 +412,6 @@ impl<S: Rows> Projections for S {
             Ok(reads.iter().map(|read| read.seq).max().unwrap_or(0))
         };
         let reads: Vec<_> = ids.iter().map(|&id| one(id)).collect();
-        stream::iter(reads).buffered(READS_AT_ONCE).try_collect().await
+        stream::iter(reads).buffered(CONCURRENT_READS_MAX).try_collect().await
     }
 }

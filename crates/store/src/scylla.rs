@@ -1,34 +1,35 @@
-//! Many machines: a ScyllaDB or Cassandra cluster with a datacenter in each region.
+//! The store for multiple machines: a ScyllaDB or Cassandra cluster with a datacenter in each
+//! region.
 //!
-//! | module | what |
+//! | module | contents |
 //! |---|---|
-//! | [`access`] | how this process and the servers prove who they are |
-//! | `refused` | what another try does not mend, from the driver's errors |
-//! | [`schema`] | the keyspaces and tables of each zone, versioned; what the servers' settings must be |
-//! | [`datacenters`] | those that the cluster has, and what the next loss would stop |
-//! | `statements` | every statement there is, prepared when a handle is opened |
-//! | `reach` | consistency and coordinators of an operation, by durability |
-//! | `outages` | writes that are not confirmed for a while |
-//! | `call` | one request: admission, repetition, and what an error of the driver means |
-//! | `stamp` | a [`Position`](wire::Position) as the write time of a cell |
+//! | [`access`] | mutual authentication of this process and the servers |
+//! | `refused` | detects permanent connection errors among the driver's errors |
+//! | [`schema`] | the versioned keyspaces and tables of each zone, and the required server settings |
+//! | [`datacenters`] | the cluster's datacenters and the remaining redundancy |
+//! | `statements` | all statements, prepared when a handle is opened |
+//! | `routing` | consistency level and coordinators of an operation, by durability |
+//! | `outages` | tracks replicas that have stopped confirming writes |
+//! | `call` | one request: admission, retries and classification of driver errors |
+//! | `stamp` | encodes a [`Position`](wire::Position) as the write timestamp of a cell |
 //! | `lease` | the conditional writes |
-//! | `rows` | rows of projections as statements |
-//! | `handle` | the contract |
+//! | `rows` | statements for projection rows |
+//! | `handle` | the implementation of the contract |
 //!
 //! ## Consistency
-//! | what | multi-region | single-region |
+//! | data | multi-region | single-region |
 //! |---|---|---|
-//! | log, fence, marks, projections, both ways | `QUORUM` over the zone's datacenters | `LOCAL_QUORUM`, coordinated in the home region |
+//! | log, fence, marks, projections (reads and writes) | `QUORUM` over the zone's datacenters | `LOCAL_QUORUM`, coordinated in the home region |
 //! | lease | `SERIAL`, committed at `QUORUM` | the same |
 //!
-//! `LOCAL_QUORUM` means the coordinator's datacenter, so these requests are never coordinated in
-//! another one. Requests at `QUORUM` may be coordinated anywhere: otherwise losing the own
-//! datacenter would stop what the others can still do.
+//! `LOCAL_QUORUM` refers to the coordinator's datacenter, so these requests are never coordinated
+//! in another datacenter. `QUORUM` requests may be coordinated anywhere. Otherwise, losing the
+//! local datacenter would block operations that the others can still complete.
 //!
-//! The driver retries nothing by itself. A plain write may be repeated, because a repetition is the
-//! same cell with the same write time: `call` retries it a few times, and the driver sends it once
-//! more when a coordinator is silent. A conditional write is retried only after a serial read has
-//! told its outcome.
+//! The driver's retry policy is disabled. An unconditional write is idempotent, because a retry
+//! writes the same cell with the same timestamp: `call` retries it a few times, and the driver
+//! sends one speculative request if a coordinator is slow. A conditional write is only retried
+//! after a serial read has determined its outcome.
 
 pub mod access;
 pub mod datacenters;
@@ -40,8 +41,8 @@ mod failed_over;
 mod handle;
 mod lease;
 mod outages;
-mod reach;
 mod refused;
+mod routing;
 mod rows;
 mod stamp;
 mod statements;
@@ -63,57 +64,59 @@ use call::Admission;
 use datacenters::Datacenters;
 use handle::Handle;
 use outages::Outages;
-use reach::Profiles;
-use refused::Answer;
+use refused::ConnectFailure;
+use routing::Profiles;
 use schema::{Dialect, Schema};
 use statements::Statements;
 
 pub use refused::Refused;
 
-/// How often the driver asks a silent connection whether it is there. It warns of 1 s and less.
+/// Interval of the driver's connection keepalives. The driver logs a warning for 1 s or less.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(1_001);
-/// After this without an answer the connection is dead: a paused server holds everything up for no
-/// longer.
+/// A connection is considered dead after this time without a response. This bounds how long a
+/// paused server can stall requests.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(1_500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// A server that hangs up after the TLS handshake is asked so often again for its reason.
+/// Number of reconnects to a server that closes the connection after the TLS handshake, in order to
+/// obtain its reason.
 const HANG_UP_RETRIES: u32 = 8;
 
-/// See [`Scylla::connect`].
+/// Options for [`Scylla::connect`].
 #[derive(Clone, Debug)]
 pub struct ScyllaOptions {
-    /// `host` or `host:port`, of any datacenter: the driver finds the others. Name some in each
-    /// region.
+    /// `host` or `host:port` of servers in any datacenter. The driver discovers the others. List
+    /// some from each region.
     pub contact_points: Vec<String>,
-    /// The region of the handle: its datacenter coordinates requests that any could.
+    /// The handle's region. Its datacenter is the preferred coordinator.
     pub region: RegionId,
-    /// All regions and what the cluster calls their datacenters.
+    /// All regions with the names of their datacenters in the cluster.
     pub datacenters: Vec<(RegionId, String)>,
-    /// The zones and the regions in which their data may rest.
+    /// The zones and the regions in which their data may be stored.
     pub zones: Vec<(ZoneId, Vec<RegionId>)>,
-    /// What must never change of a zone, in one line each: written with the schema, and compared at
-    /// every start.
+    /// The immutable parameters of each zone, as one line of text. They are written with the schema
+    /// and compared at every startup.
     pub founding: Vec<(ZoneId, String)>,
-    /// How long the shard logs of a zone keep their rows. Zones that are left out: 14 days.
+    /// Retention of each zone's shard logs. Defaults to 14 days for zones that are not listed.
     pub log_kept: Vec<(ZoneId, Duration)>,
-    /// Copies in each datacenter. Three, so that a region bears the loss of a server; one in tests.
+    /// Replication factor in each datacenter. Use three, so that a region survives the loss of a
+    /// server. Tests use one.
     pub copies: usize,
-    /// Before the names of all keyspaces, for several meshes in one cluster: letters, digits and
-    /// underscores, at most 24.
+    /// Prefix of all keyspace names, so that several meshes can share a cluster. At most 24
+    /// letters, digits and underscores.
     pub prefix: SmolStr,
-    /// What the servers are shown, and what they must show.
+    /// Credentials and TLS settings.
     pub access: Access,
-    /// Requests in flight. More of them wait.
+    /// Maximum number of requests in flight. Further requests wait.
     pub in_flight_max: usize,
-    /// Requests that may wait. More of them are refused unsent, as
-    /// [`StoreError::Unavailable`](crate::StoreError::Unavailable): callers feel a slow cluster,
-    /// and memory does not fill.
+    /// Maximum number of waiting requests. Further requests fail with
+    /// [`StoreError::Unavailable`](crate::StoreError::Unavailable) without being sent, so a slow
+    /// cluster causes backpressure instead of unbounded memory use.
     pub waiting_max: usize,
 }
 
 impl ScyllaOptions {
-    /// With three copies, 256 requests on their way, 4,096 waiting, no prefix, no password and no
-    /// TLS.
+    /// Creates options with a replication factor of three, 256 requests in flight, 4,096 waiting
+    /// requests, and no prefix, password or TLS.
     #[must_use]
     pub fn new(
         contact_points: Vec<String>,
@@ -151,7 +154,7 @@ impl ScyllaOptions {
         {
             return Err(ConnectError::NoDatacenter { region: *region });
         }
-        // Datacenters stand in statements, between quotes.
+        // Datacenter names are interpolated into statements as quoted strings.
         let plain =
             |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c));
         if let Some((_, name)) =
@@ -171,44 +174,46 @@ impl ScyllaOptions {
     }
 }
 
-/// Why there is no connection. Nothing was written.
+/// An error from connecting to the cluster. Nothing was written.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// A region of the world without a datacenter.
-    #[error("region {} has no datacenter: name it in the configuration of the store", region.0)]
+    /// A region of the topology has no datacenter.
+    #[error("region {} has no datacenter: add it to the store configuration", region.0)]
     NoDatacenter {
-        /// Which.
+        /// The region without a datacenter.
         region: RegionId,
     },
-    /// A name that could not stand in a statement.
+    /// A name cannot be used in a CQL statement.
     #[error(
-        "{name:?} cannot be the name of a datacenter or the prefix of keyspaces: letters, digits, - and _ can"
+        "{name:?} is not a valid datacenter name or keyspace prefix: use letters, digits, - \
+         and _"
     )]
     BadName {
-        /// As given.
+        /// The invalid name.
         name: String,
     },
-    /// The password or the certificates cannot be used.
+    /// The password or the certificates are unusable.
     #[error(transparent)]
     Access(#[from] AccessError),
-    /// The servers and this process do not let each other in. Another try does not help.
+    /// Authentication between this process and the servers failed. Retrying does not help.
     #[error(transparent)]
     Refused(Refused),
-    /// No server answered as one.
+    /// No contact point responded as a CQL server.
     #[error("no server of the cluster could be reached")]
     Unreachable(#[source] Box<NewSessionError>),
 }
 
-/// Why a handle could not be opened. Nothing was written.
+/// An error from opening a store handle. Nothing was written.
 #[derive(Debug, thiserror::Error)]
-#[error("zone {} is not as this version needs it: apply the schema first", zone.0)]
+#[error("zone {} does not have the schema that this version needs: apply the schema first", zone.0)]
 pub struct OpenError {
-    /// Which.
+    /// The affected zone.
     pub zone: ZoneId,
     source: Box<PrepareError>,
 }
 
-/// A connection to the cluster, as one region sees it. Cheap to clone; the last clone closes it.
+/// A connection to the cluster from one region. Cheap to clone. Dropping the last clone closes the
+/// connection.
 #[derive(Clone)]
 pub struct Scylla {
     session: Arc<Session>,
@@ -220,14 +225,15 @@ pub struct Scylla {
 }
 
 impl Scylla {
-    /// Connects. Needs neither keyspaces nor tables yet, so that [`Scylla::schema`] can make them.
+    /// Connects to the cluster. The keyspaces and tables need not exist yet, so that
+    /// [`Scylla::schema`] can create them.
     ///
     /// Cancel safe: a dropped future leaves no connection.
     ///
     /// # Errors
-    /// When the options do not fit together, when passwords or certificates are refused, or when no
-    /// contact point answers. Only the last one wants another try: the cluster may be about to
-    /// start.
+    /// Fails if the options are inconsistent, if a password or certificate is rejected, or if no
+    /// contact point responds. Only the last case is worth retrying, since the cluster may be
+    /// starting.
     pub async fn connect(options: ScyllaOptions) -> Result<Self, ConnectError> {
         options.check()?;
         let credentials = Credentials::new(&options.access)?;
@@ -244,10 +250,11 @@ impl Scylla {
         })
     }
 
-    /// The next connections use this access; those that are open stay. It is tried before.
+    /// Tests these credentials, then uses them for new connections. Open connections are not
+    /// affected.
     ///
     /// # Errors
-    /// When the cluster does not let it in; the old access stays.
+    /// Fails if the cluster rejects the credentials. The previous credentials then stay in use.
     pub async fn renew(&self, access: &Access) -> Result<(), ConnectError> {
         let credentials = Credentials::new(access)?;
         let options =
@@ -256,36 +263,35 @@ impl Scylla {
         Ok(self.credentials.renew(access)?)
     }
 
-    /// The datacenters of the cluster, as this connection sees them.
+    /// Returns the cluster's datacenters as seen by this connection.
     #[must_use]
     pub fn datacenters(&self) -> Datacenters {
         datacenters::of(&self.session.get_cluster_state())
     }
 
-    /// For each zone and durability of the region that has redundancy: whether acknowledgements
-    /// would go on after the next failure.
+    /// Returns, for each of the region's zones and durabilities that is configured with redundancy,
+    /// whether writes would still be acknowledged after one more failure.
     #[must_use]
     pub fn redundancy(&self, datacenters: &Datacenters) -> Vec<(ZoneId, Durability, bool)> {
         datacenters::redundancy(&self.options, datacenters)
     }
 
-    /// The schema of the zones, to be planned, applied and checked.
+    /// Returns a handle for planning, applying and checking the schema of the zones.
     #[must_use]
     pub fn schema(&self) -> Schema<'_> {
         let state = self.session.get_cluster_state();
-        // Only servers of ScyllaDB tell of their processors' shards when a connection opens.
+        // Only ScyllaDB servers report CPU sharding information when a connection opens.
         let is_scylla = state.get_nodes_info().iter().any(|node| node.sharder().is_some());
         let dialect = if is_scylla { Dialect::Scylla } else { Dialect::Cassandra };
         Schema { session: &self.session, options: &self.options, dialect }
     }
 
-    /// The region's handle. All statements of all zones that the region belongs to are prepared
-    /// first.
+    /// Prepares all statements for the region's zones and returns the region's store handle.
     ///
-    /// Cancel safe: a dropped future leaves nothing but prepared statements in the servers' caches.
+    /// Cancel safe: a dropped future only leaves prepared statements in the servers' caches.
     ///
     /// # Errors
-    /// When a keyspace, a table or a column is missing.
+    /// Fails if a keyspace, table or column is missing.
     pub async fn store(&self) -> Result<Arc<dyn Store>, OpenError> {
         let mut zones = Vec::new();
         for (zone, regions) in &self.options.zones {
@@ -307,8 +313,8 @@ impl Scylla {
         }))
     }
 
-    /// Every handle of this connection answers [`StoreError::Closed`](crate::StoreError::Closed).
-    /// What is already on its way may still be written.
+    /// Makes all handles of this connection fail with
+    /// [`StoreError::Closed`](crate::StoreError::Closed). Writes in flight may still take effect.
     pub fn close(&self) {
         self.admission.close();
     }
@@ -331,36 +337,42 @@ async fn open(
     if credentials.has_login() {
         builder = builder.authenticator_provider(credentials.clone());
     }
-    // A server that refuses a certificate hangs up, and its reset may overtake the alert that says why.
+    // A server that rejects a certificate closes the connection, and the TCP reset may overtake the
+    // TLS alert with the reason.
     let mut retries = if options.access.tls.is_some() { HANG_UP_RETRIES } else { 0 };
     let (answer, error) = loop {
         let error = match builder.build().await {
             Ok(session) => return Ok(session),
             Err(error) => error,
         };
-        match Answer::of(&error, &options.access) {
-            Answer::Nonsense if retries > 0 => retries -= 1,
+        match ConnectFailure::of(&error, &options.access) {
+            ConnectFailure::ProtocolError if retries > 0 => retries -= 1,
             answer => break (answer, error),
         }
     };
     let refused = match answer {
-        Answer::Refused(refused) => Some(refused),
-        Answer::Nonsense if options.access.tls.is_none() && speaks_tls(options).await => {
+        ConnectFailure::Refused(refused) => Some(refused),
+        ConnectFailure::ProtocolError
+            if options.access.tls.is_none() && speaks_tls(options).await =>
+        {
             Some(Refused::TlsMissing)
         }
-        Answer::Nonsense | Answer::Other => None,
+        ConnectFailure::ProtocolError | ConnectFailure::Other => None,
     };
     Err(refused.map_or_else(|| ConnectError::Unreachable(error.into()), ConnectError::Refused))
 }
 
-/// Whether a server makes a handshake with somebody who trusts nobody.
+/// Detects whether the server uses TLS, by attempting a handshake with an empty trust store.
 async fn speaks_tls(options: &ScyllaOptions) -> bool {
     let connected = SessionBuilder::new()
         .known_nodes(&options.contact_points)
         .connection_timeout(CONNECT_TIMEOUT)
-        .tls_context(Some(access::trusting_nobody()))
+        .tls_context(Some(access::tls_config_without_roots()))
         .build()
         .await;
     let Err(error) = connected else { return false };
-    matches!(Answer::of(&error, &options.access), Answer::Refused(Refused::Authority))
+    matches!(
+        ConnectFailure::of(&error, &options.access),
+        ConnectFailure::Refused(Refused::Authority)
+    )
 }

@@ -1,13 +1,13 @@
-//! The simulated store: replicas in memory, one for each region, under a sky that can be made as
-//! bad as the protocol must survive: messages delayed, overtaken, lost, far too late; regions cut
-//! off from each other; replicas that crash, with or without what they had not yet synced.
+//! The simulated store: one in-memory replica per region, with every fault that the protocol must
+//! survive. Messages can be delayed, reordered, lost or delivered very late. Regions can be
+//! partitioned. Replicas can crash, with or without losing their unsynced writes.
 //!
-//! Everything random comes from the seed and all waiting is tokio's, so under paused time
-//! (`start_paused`) a run takes no time, and the same seed on a current-thread runtime gives the
-//! same run.
+//! All randomness comes from the seed, and all waiting uses tokio's clock. With paused time
+//! (`start_paused`) a run takes no real time, and on a current-thread runtime the same seed
+//! reproduces the same run.
 //!
-//! A write can be read on a replica as soon as it has arrived and is confirmed when it is synced,
-//! as in Scylla: what a crash takes back may have been seen.
+//! As in ScyllaDB, a write is readable on a replica as soon as it arrives, and is confirmed once it
+//! is synced. A crash can therefore undo a write that has already been read.
 
 mod network;
 mod replica;
@@ -26,25 +26,27 @@ use crate::cell::{Stored, after_prefix, log_key, log_position, shard_key};
 use crate::contract::{Store, StoreError};
 use crate::quorum::{ConditionalWrites, Coordinator};
 
-/// How bad it is out there. Everything is drawn anew for each message.
+/// Network and disk behaviour of the whole store. The values are sampled separately for each
+/// message.
 #[derive(Clone, Debug)]
-pub struct Weather {
-    /// One way between two regions. Messages overtake each other as their delays will have it.
+pub struct FaultProfile {
+    /// One-way delay between two regions. Different delays reorder messages.
     pub delay: Range<Duration>,
-    /// What a sync takes.
+    /// Duration of a sync.
     pub sync: Range<Duration>,
-    /// The share of messages that never arrive, requests and answers alike, 0 to 1.
+    /// Probability that a request or response is lost, from 0 to 1.
     pub lost: f64,
-    /// The share of writes that arrive `late_by` late: long after their sender has given up.
+    /// Probability that a write is delayed by `late_by`, so that it arrives long after its sender
+    /// has timed out.
     pub late: f64,
-    /// See `late`.
+    /// Additional delay of a late write.
     pub late_by: Range<Duration>,
-    /// After this the sender gives up, and the outcome is unknown.
+    /// Time after which the sender gives up, leaving the outcome unknown.
     pub statement_timeout: Duration,
 }
 
-impl Weather {
-    /// Everything arrives, after 1 to 10 ms.
+impl FaultProfile {
+    /// Returns a profile in which every message arrives after 1 to 10 ms.
     #[must_use]
     pub fn calm() -> Self {
         let ms = Duration::from_millis;
@@ -58,8 +60,8 @@ impl Weather {
         }
     }
 
-    /// A tenth of the messages is lost, a tenth of the writes far too late, and any message may
-    /// take 300 ms.
+    /// Returns a profile in which 10 % of messages are lost, 10 % of writes arrive very late, and
+    /// any message may take up to 300 ms.
     #[must_use]
     pub fn storm() -> Self {
         Self {
@@ -71,42 +73,42 @@ impl Weather {
     }
 }
 
-/// What is wrong with one region's replica, beside the weather.
+/// Faults of one region's replica, in addition to the store-wide [`FaultProfile`].
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Trouble {
-    /// What each sync takes, when it is not the weather's to say.
+pub struct ReplicaFaults {
+    /// Duration of each sync, overriding the store-wide value.
     pub sync: Option<Duration>,
-    /// The share of writes to it that come late, 0 to 1.
+    /// Probability that a write to this replica arrives late, from 0 to 1.
     pub late: f64,
-    /// So late.
+    /// Additional delay of a late write.
     pub late_by: Duration,
-    /// The share of writes that never reach it, 0 to 1.
+    /// Probability that a write to this replica is lost, from 0 to 1.
     pub lost: f64,
 }
 
-/// See [`Simulated::new`].
+/// Options for [`Simulated::new`].
 #[derive(Clone, Debug)]
 pub struct SimulatedOptions {
-    /// Decides everything.
+    /// Seed for all random decisions.
     pub seed: u64,
     /// All regions.
     pub regions: Vec<RegionId>,
-    /// The zones and the regions in which their data may rest.
+    /// The zones and the regions in which their data may be stored.
     pub zones: Vec<(ZoneId, Vec<RegionId>)>,
-    /// At first.
-    pub weather: Weather,
-    /// A write is confirmed when it is on disk, whatever it asks for: as with Cassandra's and
-    /// Scylla's `commitlog_sync: batch`. Without it, what need not be synced may be lost with the
-    /// machine, as in a store that lives in one process with its readers.
+    /// The initial fault profile.
+    pub fault_profile: FaultProfile,
+    /// Whether every write is synced before it is confirmed, as with `commitlog_sync: batch` in
+    /// Cassandra and ScyllaDB. If false, a machine crash can lose writes that did not request a
+    /// sync, as in a store that runs in the same process as its readers.
     pub sync_all: bool,
 }
 
-/// What a crash takes.
+/// The kind of a simulated crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crash {
-    /// The process: what it had written is still there.
+    /// A process crash. All written data survives.
     Process,
-    /// The machine: of what was not synced, a beginning remains, perhaps nothing.
+    /// A machine crash. Only a prefix of the unsynced writes survives, and it may be empty.
     Machine,
 }
 
@@ -117,7 +119,7 @@ pub struct Simulated {
 }
 
 impl Simulated {
-    /// Empty replicas in all regions.
+    /// Creates empty replicas in all regions.
     #[must_use]
     pub fn new(options: SimulatedOptions) -> Self {
         Self {
@@ -126,17 +128,17 @@ impl Simulated {
         }
     }
 
-    /// A region's handle.
+    /// Returns the store handle of a region.
     #[must_use]
     pub fn store(&self, region: RegionId) -> Arc<dyn Store> {
         Arc::new(self.handle(region))
     }
 
-    /// A seal that is written whoever has claimed the shard since: what [`Store::seal`] must never
-    /// do. For those who check that their checks would notice.
+    /// Writes a seal even if the shard has been claimed again since, which [`Store::seal`] must
+    /// never do. Used to verify that the checker detects this bug.
     ///
     /// # Errors
-    /// As [`Store::seal`].
+    /// Same as [`Store::seal`].
     pub async fn seal_blindly(
         &self,
         region: RegionId,
@@ -162,58 +164,58 @@ impl Simulated {
         }
     }
 
-    /// From now on.
-    pub fn set_weather(&self, weather: Weather) {
-        self.network.set_weather(weather);
+    /// Replaces the fault profile for subsequent messages.
+    pub fn set_fault_profile(&self, fault_profile: FaultProfile) {
+        self.network.set_fault_profile(fault_profile);
     }
 
-    /// No message passes between these two any more, either way, not even those on their way.
+    /// Drops all messages between two regions in both directions, including those in flight.
     pub fn cut(&self, a: RegionId, b: RegionId) {
         self.cut_one_way(a, b);
         self.cut_one_way(b, a);
     }
 
-    /// What the one sends no longer reaches the other.
+    /// Drops all messages from `from` to `to`.
     pub fn cut_one_way(&self, from: RegionId, to: RegionId) {
         self.network.set_cut(from, to, true);
     }
 
-    /// Messages pass again, both ways.
+    /// Restores delivery between two regions in both directions.
     pub fn heal(&self, a: RegionId, b: RegionId) {
         self.heal_one_way(a, b);
         self.heal_one_way(b, a);
     }
 
-    /// What the one sends reaches the other again.
+    /// Restores delivery from `from` to `to`.
     pub fn heal_one_way(&self, from: RegionId, to: RegionId) {
         self.network.set_cut(from, to, false);
     }
 
-    /// From now on a message from the one to the other takes so long, whatever the weather.
+    /// Sets a fixed delay for messages from `from` to `to`, overriding the fault profile.
     pub fn set_delay(&self, from: RegionId, to: RegionId, delay: Duration) {
         self.network.set_delay(from, to, delay);
     }
 
-    /// From now on this is wrong with the region's replica, and nothing else.
-    pub fn set_trouble(&self, region: RegionId, trouble: Trouble) {
-        self.network.set_trouble(region, trouble);
+    /// Replaces the faults of a region's replica.
+    pub fn set_replica_faults(&self, region: RegionId, faults: ReplicaFaults) {
+        self.network.set_replica_faults(region, faults);
     }
 
-    /// The log frames that can be read on this region's replica, or could be until they were trimmed.
-    /// One may come twice.
+    /// Returns the log frames that are readable on this region's replica, including trimmed ones.
+    /// The result may contain duplicates.
     #[must_use]
     pub fn frames_at(&self, region: RegionId) -> Vec<Bytes> {
         self.network.frames_at(region)
     }
 
-    /// How many replicas have this log row on disk.
+    /// Returns the number of replicas that have this log row on disk.
     #[must_use]
     pub fn copies(&self, shard: ShardId, at: Position) -> usize {
         self.network.copies(&Bytes::from(log_key(shard, at)))
     }
 
-    /// All rows of a shard's log that are on disk anywhere, or were until they were trimmed, in the
-    /// order of (slot, epoch).
+    /// Returns all rows of a shard's log that are on disk in any region, including trimmed ones,
+    /// ordered by (slot, epoch).
     #[must_use]
     pub fn log_ever(&self, shard: ShardId) -> Vec<LogRow> {
         let from = shard_key(shard);
@@ -224,23 +226,23 @@ impl Simulated {
         rows.into_iter().filter_map(row).collect()
     }
 
-    /// The region's replica and its handles stop.
+    /// Crashes a region's replica, which also makes its handles fail.
     pub fn crash(&self, region: RegionId, crash: Crash) {
         self.network.crash(region, crash);
     }
 
-    /// They go on, with what the crash left.
+    /// Restarts a region's replica with the data that survived the crash.
     pub fn restart(&self, region: RegionId) {
         self.network.restart(region);
     }
 
-    /// The region's replica takes from all others, through any cut, what it lacks. Returns how many
-    /// rows that were.
+    /// Copies the rows that a region's replica is missing from all other replicas, ignoring
+    /// partitions. Returns the number of rows copied.
     pub fn repair(&self, region: RegionId) -> usize {
         self.network.repair(region)
     }
 
-    /// Whether these bytes stand in what the region keeps.
+    /// Returns whether these bytes occur in the region's stored data.
     #[must_use]
     pub fn holds(&self, region: RegionId, needle: &[u8]) -> bool {
         self.network.holds(region, needle)

@@ -1,8 +1,7 @@
-//! How far the logs are trimmed, as one replica knows it
-//! ([`Log::trim_log`](crate::Log::trim_log)).
+//! The trim points of the logs, as known to one replica ([`Log::trim_log`](crate::Log::trim_log)).
 //!
-//! Rows before that are neither shown nor taken again, whoever brings them. Otherwise a replica
-//! that was away would give all others back what they have dropped.
+//! Rows before a trim point are neither returned nor accepted again from any source. Otherwise a
+//! replica that was offline would restore the rows that all others have deleted.
 
 use std::collections::BTreeMap;
 
@@ -15,17 +14,17 @@ use crate::cell::{self, Cell, ShardPrefix, Table, first_log_key, log_position, t
 pub(crate) struct Trimmed(BTreeMap<ShardPrefix, Slot>);
 
 impl Trimmed {
-    /// Learns what this cell says of a log. Returns the shard if that is news.
+    /// Updates a trim point from a cell. Returns the shard if its trim point advanced.
     pub(crate) fn learn<'a>(&mut self, cell: &'a Cell) -> Option<&'a ShardPrefix> {
         let shard = trimmed_shard(cell.table, &cell.key)?;
         let (stamp, _) = cell::peek(&cell.key, &cell.value).ok()?;
         let before = self.0.entry(*shard).or_default();
-        let is_news = stamp.slot > *before;
+        let has_advanced = stamp.slot > *before;
         *before = stamp.slot.max(*before);
-        is_news.then_some(shard)
+        has_advanced.then_some(shard)
     }
 
-    /// Whether this is the key of a row that is gone.
+    /// Returns whether this is the key of a trimmed row.
     pub(crate) fn covers(&self, table: Table, key: &[u8]) -> bool {
         table == Table::Log
             && self
@@ -33,7 +32,8 @@ impl Trimmed {
                 .is_some_and(|before| log_position(key).is_some_and(|at| at.slot < before))
     }
 
-    /// Where a read of one log that asks for the rows from this key on finds the first of them.
+    /// Returns the first untrimmed key of the log, if a read starting at `from` has to skip ahead
+    /// to it.
     pub(crate) fn first_key(&self, from: &[u8]) -> Option<Vec<u8>> {
         let first = first_log_key(from.first_chunk()?, self.before(from)?);
         (*from < *first).then_some(first)
@@ -64,12 +64,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_trimmed_only_grows_and_concerns_one_log() {
+    fn a_trim_point_only_advances_and_affects_one_log() {
         let mut trimmed = Trimmed::default();
         let row = |shard, slot| log_key(shard, Position { epoch: Epoch(4), slot: Slot(slot) });
         assert!(!trimmed.covers(Table::Log, &row(SHARD, 0)));
         assert!(trimmed.learn(&mark(SHARD, 300)).is_some());
-        assert!(trimmed.learn(&mark(SHARD, 200)).is_none(), "a late one");
+        assert!(trimmed.learn(&mark(SHARD, 200)).is_none(), "a lower trim point is ignored");
         assert!(trimmed.covers(Table::Log, &row(SHARD, 299)));
         assert!(!trimmed.covers(Table::Log, &row(SHARD, 300)));
         assert!(!trimmed.covers(Table::Log, &row(ShardId { n: 4, ..SHARD }, 1)));

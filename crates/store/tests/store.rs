@@ -1,4 +1,5 @@
-//! The stores that need no server: the conformance suite on both, and what each must survive.
+//! Tests of the stores that need no server: the conformance suite on both, and the faults that each
+//! must survive.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,12 +1,12 @@
-//! What every driver needs around its tasks.
+//! Utilities for running async tasks.
 //!
-//! | module | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`tasks`] | supervised tasks: named, their panics reported, stopped in order and within a bound |
-//! | [`backoff`] | jittered pauses that grow between attempts |
-//! | [`retry`] | an operation repeated until it succeeds, with a backoff |
-//! | [`clock`] | the wall clock |
-//! | [`signals`] | shutdown and reload signals from the operating system |
+//! | [`tasks`] | Named, supervised tasks with panic reporting and an ordered, time-limited shutdown |
+//! | [`backoff`] | Growing, jittered delays between attempts |
+//! | [`retry`] | Retries an operation with backoff until it succeeds |
+//! | [`clock`] | The wall clock |
+//! | [`signals`] | Shutdown and reload signals from the operating system |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

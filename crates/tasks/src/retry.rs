@@ -1,4 +1,4 @@
-//! Repeats an operation whose failure may pass.
+//! Retries an operation after transient errors.
 //!
 //! ```
 //! # async fn example() -> Result<u32, std::io::Error> {
@@ -20,10 +20,10 @@ use tokio::time::Instant;
 
 use crate::Backoff;
 
-/// Repeats `attempt` until it succeeds, or fails with an error that is not transient.
+/// Retries `attempt` until it succeeds or fails with an error that is not transient.
 ///
 /// # Errors
-/// The first error for which `is_transient` is false.
+/// Returns the first error for which `is_transient` is false.
 pub async fn forever<T, E, F>(
     backoff: Backoff,
     is_transient: impl Fn(&E) -> bool,
@@ -36,10 +36,10 @@ where
     repeat(None, backoff, is_transient, attempt).await
 }
 
-/// As [`forever`], but begins no attempt after `timeout`. A running attempt is not interrupted.
+/// Like [`forever`], but starts no attempt after `timeout`. A running attempt is not interrupted.
 ///
 /// # Errors
-/// The first error that is not transient, or the last one before the timeout.
+/// Returns the first error that is not transient, or the last error before the timeout.
 pub async fn within<T, E, F>(
     timeout: Duration,
     backoff: Backoff,
@@ -84,7 +84,7 @@ mod tests {
     const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
     #[tokio::test(start_paused = true)]
-    async fn a_transient_error_is_retried_and_another_is_returned() {
+    async fn a_transient_error_is_retried_and_a_permanent_error_is_returned() {
         let mut attempts = 0;
         let outcome = forever(
             BACKOFF,

@@ -1,17 +1,18 @@
-//! What the operating system asks of a process.
+//! Shutdown and reload signals from the operating system.
 
 use std::io;
 
-/// See [`Signals::next`].
+/// A signal returned by [`Signals::next`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
-    /// To end in order: Ctrl-C, or SIGTERM.
+    /// Shut down gracefully (Ctrl-C or SIGTERM).
     Stop,
-    /// To read its files again: SIGHUP.
+    /// Reload files from disk (SIGHUP).
     Reload,
 }
 
-/// The signals of this process. From its making on they no longer kill it.
+/// The signal handlers of this process. Once they are installed, these signals no longer terminate
+/// the process.
 #[derive(Debug)]
 pub struct Signals {
     #[cfg(unix)]
@@ -23,10 +24,10 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Listens from now on.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// When the handlers cannot be set.
+    /// Fails if a handler cannot be installed.
     #[cfg(unix)]
     pub fn listen() -> io::Result<Self> {
         use tokio::signal::unix::{SignalKind, signal};
@@ -35,7 +36,8 @@ impl Signals {
         Ok(Self { terminate, interrupt, hangup })
     }
 
-    /// The next one. Cancel safe: several that came before count as one each.
+    /// Waits for the next signal. This method is cancel safe. Pending signals of the same kind are
+    /// coalesced.
     #[cfg(unix)]
     pub async fn next(&mut self) -> Signal {
         tokio::select! {
@@ -45,16 +47,16 @@ impl Signals {
         }
     }
 
-    /// Listens from now on.
+    /// Creates the listener.
     ///
     /// # Errors
-    /// None here.
+    /// Never fails on this platform.
     #[cfg(not(unix))]
     pub fn listen() -> io::Result<Self> {
         Ok(Self {})
     }
 
-    /// The next one: only Ctrl-C here.
+    /// Waits for the next signal. Only Ctrl-C is supported on this platform.
     #[cfg(not(unix))]
     pub async fn next(&mut self) -> Signal {
         if tokio::signal::ctrl_c().await.is_err() {

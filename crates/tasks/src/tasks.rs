@@ -1,29 +1,31 @@
-//! Supervised tasks. Each has a name; its panic is logged, counted and remembered; all of them end
-//! together, in order and within a bound.
+//! Supervised tasks. Each task has a name, and its panic is logged, counted and recorded. The tasks
+//! of a component shut down together, within a deadline.
 //!
-//! A component owns one [`Tasks`] and lists its panics in its status, so that `/readyz` shows them.
-//! Its owner stops components one after another, in the order in which work flows through them.
+//! A component owns one [`Tasks`] and lists its panics in its status, so that `/readyz` reports
+//! them. The owner of several components stops them one at a time, in the order in which work flows
+//! through them.
 
 use std::any::Any;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::CatchUnwind;
+use parking_lot::Mutex;
 use pin_project_lite::pin_project;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tokio_util::task::TaskTracker;
 
-/// A killed task ends at its next await, so it has this long to come to one.
+/// Time allowed for killed tasks to reach their next await point, where they are dropped.
 const KILL_GRACE: Duration = Duration::from_millis(500);
 
-/// The tasks of one component. A clone is the same tasks.
+/// The tasks of one component. Clones refer to the same set of tasks.
 #[derive(Clone, Debug)]
 pub struct Tasks(Arc<Inner>);
 
@@ -37,24 +39,24 @@ struct Inner {
     panicked: Mutex<Vec<&'static str>>,
 }
 
-/// Phases of [`Inner::phase`]; they only grow.
+/// Values of [`Inner::phase`], which only increases.
 const RUNNING: u8 = 0;
 const STOPPING: u8 = 1;
 const KILLED: u8 = 2;
 
-/// How a stop went.
+/// The outcome of [`Tasks::stop`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stopped {
-    /// All tasks ended by themselves.
+    /// All tasks finished before the deadline.
     InTime,
-    /// This many did not, and were dropped at an await.
+    /// This many tasks missed the deadline and were dropped at an await point.
     Dropped(usize),
-    /// This many neither ended nor came to an await; they end with the runtime.
+    /// This many tasks neither finished nor reached an await point. They end with the runtime.
     Stuck(usize),
 }
 
 impl Tasks {
-    /// Tasks of the component with this name.
+    /// Creates an empty task set for the named component.
     #[must_use]
     pub fn new(component: &'static str) -> Self {
         Self(Arc::new(Inner {
@@ -67,11 +69,12 @@ impl Tasks {
         }))
     }
 
-    /// Runs a task that ends by itself some time after [`Tasks::stopping`] says so.
+    /// Spawns a task that is expected to finish on its own after the [`Tasks::stopping`] token is
+    /// cancelled.
     ///
-    /// Its panic is logged, counted in `hearth_task_panics_total` and remembered
-    /// ([`Tasks::panicked`]). Tasks that are spawned while the component stops still run, and the
-    /// stop waits for them too.
+    /// A panic in the task is logged, counted in `hearth_task_panics_total` and recorded
+    /// ([`Tasks::panicked`]). Tasks spawned during shutdown still run, and the shutdown waits for
+    /// them too.
     pub fn spawn<F>(&self, name: &'static str, task: F) -> JoinHandle<()>
     where
         F: Future<Output = ()> + Send + 'static,
@@ -79,7 +82,7 @@ impl Tasks {
         self.spawn_until(KILLED, name, task)
     }
 
-    /// As [`Tasks::spawn`], but the task is dropped at its next await when the component stops.
+    /// Like [`Tasks::spawn`], but the task is dropped at its next await point when shutdown begins.
     pub fn spawn_until_stop<F>(&self, name: &'static str, task: F) -> JoinHandle<()>
     where
         F: Future<Output = ()> + Send + 'static,
@@ -102,40 +105,41 @@ impl Tasks {
         })
     }
 
-    /// Cancelled when the tasks should end. Also for parts that know nothing of tasks: to cancel
-    /// this token stops nobody else.
+    /// Returns a token that is cancelled when shutdown begins. It is a child token, so it is safe
+    /// to pass to other code: cancelling it stops no other task.
     #[must_use]
     pub fn stopping(&self) -> CancellationToken {
         self.0.stop.child_token()
     }
 
-    /// Whether the tasks have been asked to end.
+    /// Returns whether shutdown has begun.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
         self.0.phase.load(Ordering::Acquire) != RUNNING
     }
 
-    /// The tasks that have panicked, oldest first. A component with one is not ready.
+    /// Returns the names of the tasks that have panicked, oldest first. A component with a panicked
+    /// task is not ready.
     #[must_use]
     pub fn panicked(&self) -> Vec<&'static str> {
-        self.0.panicked.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.panicked.lock().clone()
     }
 
-    /// How many tasks run.
+    /// Returns the number of running tasks.
     #[must_use]
     pub fn running(&self) -> usize {
         self.0.tracker.len()
     }
 
-    /// Asks the tasks to end, and waits for nobody.
+    /// Signals the tasks to stop, without waiting for them.
     pub fn begin_stop(&self) {
         self.0.phase.fetch_max(STOPPING, Ordering::AcqRel);
         self.0.stop.cancel();
         self.0.tracker.close();
     }
 
-    /// Asks the tasks to end, waits for them until the deadline, then drops the rest. Takes at most
-    /// `deadline` and half a second. If this future is dropped, the tasks have still been asked.
+    /// Signals the tasks to stop, waits for them until the deadline, then drops the rest. Takes at
+    /// most `deadline` plus half a second. Dropping the future does not withdraw the signal.
     pub async fn stop(&self, deadline: Duration) -> Stopped {
         self.begin_stop();
         let tracker = &self.0.tracker;
@@ -147,11 +151,12 @@ impl Tasks {
         let dropped = tokio::time::timeout(KILL_GRACE, tracker.wait()).await;
         let stuck = tracker.len();
         let component = self.0.component;
-        tracing::warn!(component, late, stuck, "tasks did not end in time, dropped");
+        tracing::warn!(component, late, stuck, "tasks did not stop in time, dropping them");
         if dropped.is_ok() { Stopped::Dropped(late) } else { Stopped::Stuck(stuck) }
     }
 
-    /// Drops every task at its next await, as if the machine had failed. No task sees a stop first.
+    /// Drops every task at its next await point, as if the machine had failed. No task observes a
+    /// stop signal first.
     pub fn kill(&self) {
         self.0.phase.store(KILLED, Ordering::Release);
         self.0.kill.cancel();
@@ -169,13 +174,13 @@ impl Tasks {
         tracing::error!(component, task, why, "task panicked");
         metrics::counter!("hearth_task_panics_total", "component" => component, "task" => task)
             .increment(1);
-        self.0.panicked.lock().unwrap_or_else(PoisonError::into_inner).push(task);
+        self.0.panicked.lock().push(task);
     }
 }
 
 pin_project! {
-    // Written by hand because an async block would hold the task twice, and a session's task is
-    // most of what a session costs.
+    // A hand-written future, because an async block would store the task twice, and a session's
+    // task accounts for most of the session's memory.
     struct Supervised<F> {
         #[pin]
         task: CatchUnwind<AssertUnwindSafe<F>>,
@@ -193,8 +198,8 @@ impl<F: Future<Output = ()>> Future for Supervised<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = self.project();
-        // To poll the token takes a lock that all tasks share. A task's waker never changes, so
-        // once is enough: the token then wakes us, and the phase says why.
+        // Polling the token takes a lock that all tasks share. A task's waker never changes, so one
+        // poll is enough: the token wakes the task, and the phase gives the reason.
         if !*this.registered {
             *this.registered = true;
             if this.ended.poll(cx).is_ready() {

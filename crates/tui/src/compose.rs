@@ -1,4 +1,4 @@
-//! The text that the user is writing: one line or a few.
+//! The composer: the input field in which the user writes a message of one or more lines.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui_textarea::{CursorMove, TextArea, WrapMode};
@@ -6,13 +6,14 @@ use wire::limits;
 
 use super::input::{Input, help_of};
 
-/// Shown while nothing is written.
-const KEYS: &str = "/help   Tab: next room   PgUp: older   Ctrl-C: leave";
+/// The default hint, which lists the main keys.
+const KEYS: &str = "/help   Tab: next room   PgUp: older   Ctrl-C: quit";
 
-/// More than a message holds; nothing was inserted.
+/// The text would exceed the message size limit, so nothing was inserted.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{bytes} bytes are too much for one message: it holds {}. `hearth chat … < FILE` sends a file line by line",
+    "{bytes} bytes exceeds the message limit of {} bytes. Use `hearth chat … < FILE` to \
+     send a file line by line",
     limits::BODY_BYTES
 )]
 pub(super) struct TooLong {
@@ -21,7 +22,7 @@ pub(super) struct TooLong {
 
 pub(super) struct Composer {
     area: TextArea<'static>,
-    /// What was entered last.
+    /// The most recently submitted text, which Up recalls.
     last: String,
 }
 
@@ -42,7 +43,7 @@ impl Composer {
         self.area.lines().join("\n")
     }
 
-    /// Takes the text out.
+    /// Returns the text and clears the composer.
     pub(super) fn enter(&mut self) -> String {
         let text = self.text();
         if !self.is_empty() {
@@ -52,10 +53,10 @@ impl Composer {
         text
     }
 
-    /// Inserts at the cursor.
+    /// Inserts text at the cursor.
     ///
     /// # Errors
-    /// When the message would be longer than one may be.
+    /// Fails if the message would exceed the size limit.
     pub(super) fn insert(&mut self, text: &str) -> Result<(), TooLong> {
         let bytes = self.text().len() + text.len();
         if bytes > limits::BODY_BYTES {
@@ -65,13 +66,13 @@ impl Composer {
         Ok(())
     }
 
-    /// Inserts what was pasted, which is text: a `/` at the beginning is doubled, as a user does who
-    /// wants to say it.
+    /// Inserts pasted text, which must never run as a command. A leading `/` is escaped as `//`, as
+    /// a user would type it.
     ///
     /// # Errors
-    /// When the message would be longer than one may be.
+    /// Fails if the message would exceed the size limit.
     pub(super) fn paste(&mut self, text: &str) -> Result<(), TooLong> {
-        // Terminals send the key Enter for the end of a line.
+        // Terminals send a carriage return for each line break.
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
         let text = text.trim_end_matches('\n');
         let begins = self.area.cursor() == (0, 0);
@@ -82,7 +83,7 @@ impl Composer {
         }
     }
 
-    /// A key that moves or deletes; others do nothing.
+    /// Handles a key that moves the cursor or deletes text. Other keys are ignored.
     pub(super) fn press(&mut self, key: KeyEvent) {
         let control = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
@@ -102,7 +103,7 @@ impl Composer {
         }
     }
 
-    /// What Enter will do with it.
+    /// Returns a hint that describes what Enter will do with the current text.
     pub(super) fn hint(&self) -> String {
         let (text, lines) = (self.text(), self.area.lines().len());
         match Input::parse(&text) {
@@ -110,7 +111,9 @@ impl Composer {
             Input::Say(text) if lines > 1 => {
                 format!("Enter sends {lines} lines as one message, {} bytes", text.len())
             }
-            Input::Say(said) if said.len() < text.len() => format!("Enter says {said}"),
+            Input::Say(unescaped) if unescaped.len() < text.len() => {
+                format!("Enter sends {unescaped}")
+            }
             Input::Say(_) => KEYS.into(),
             _ => {
                 let verb = text.split_whitespace().next().unwrap_or_default();
@@ -124,7 +127,8 @@ fn area() -> TextArea<'static> {
     let mut area = TextArea::default();
     area.set_wrap_mode(WrapMode::WordOrGlyph);
     area.set_cursor_line_style(ratatui::style::Style::default());
-    // The terminal's own cursor stands there, where input methods look for it.
+    // Hide the widget's cursor. The terminal's own cursor is placed there instead, because input
+    // methods position themselves by it.
     area.set_cursor_style(ratatui::style::Style::default());
     area
 }
@@ -140,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_pasted_is_said_as_it_is() {
+    fn pasted_text_is_sent_verbatim() {
         for text in ["hello", "/quit", "// a comment", "/quit\nnow", "one\n\n/quit", "a\n  b\tc"] {
             assert_eq!(pasted(text), Input::Say(text.into()));
         }
@@ -148,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_is_typed_may_be_completed_by_a_paste() {
+    fn a_typed_command_can_be_completed_by_pasting() {
         let mut composer = Composer::new();
         composer.insert("/direct ").unwrap();
         composer.paste("bob\n").unwrap();
@@ -166,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_entered_last_comes_back() {
+    fn up_recalls_the_last_submitted_text() {
         let mut composer = Composer::new();
         composer.insert("one\ntwo").unwrap();
         composer.enter();

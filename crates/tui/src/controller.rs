@@ -1,5 +1,5 @@
-//! Does what the user wants: the SDK on one side, the model on the other. What takes time runs
-//! beside and comes back as an [`Outcome`].
+//! Executes user input through the SDK and updates the model. Slow operations run as background
+//! tasks, which return an [`Outcome`].
 
 mod amendments;
 mod files;
@@ -28,53 +28,55 @@ use self::outcomes::Outcome;
 use super::input::{HELP, Input};
 use super::model::{Model, with_files};
 
-/// Messages of one page of history.
+/// Number of messages per page of history.
 const PAGE: u16 = 50;
-/// Texts that wait for the room that opens. More are refused.
+/// Maximum number of inputs queued while a room opens. Further input is rejected.
 const TYPED_AHEAD_MAX: usize = 100;
 
-/// While the user writes, others are told so often.
-const WRITES_INTERVAL: Duration = Duration::from_secs(3);
+/// Interval between typing notifications while the user is typing.
+const TYPING_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Said once.
-pub(super) const SLOWED: &str = "you send more than the mesh takes from one user in a second; the rest follows more slowly, in order";
+/// Notice shown the first time that the user is rate limited.
+pub(super) const RATE_LIMIT_NOTICE: &str =
+    "rate limit reached; the remaining messages are sent more slowly, in order";
 
 pub(super) struct Controller {
     pub(super) model: Model,
     client: Client,
     http: Http,
     tasks: JoinSet<Outcome>,
-    /// Openings under way: what is typed meanwhile is meant for the room that opens.
+    /// Number of pending operations that open a room. Input entered during that time is queued for
+    /// that room.
     opening: usize,
-    /// Messages on their way.
+    /// Number of messages in flight.
     sending: usize,
-    /// Where others were told that the user writes, and when.
-    told_writing: Option<(ConversationId, Instant)>,
-    /// The user was told that they are slowed down.
+    /// The conversation and time of the last typing notification.
+    last_typing_sent: Option<(ConversationId, Instant)>,
+    /// Whether the rate limit notice has been shown.
     slowed: bool,
-    /// Whose presence is asked for.
+    /// Users whose presence is being watched.
     watched: BTreeSet<UserId>,
-    /// What to open once the inbox is known.
+    /// The conversation to open once the inbox has loaded.
     wanted: Option<String>,
-    /// The places of the last search's hits.
+    /// The conversation and seq of each result of the last search.
     hits: Vec<(ConversationId, u64)>,
-    /// How far a file has come. Only the latest word counts.
+    /// Progress of the current file transfer. Only the latest value matters.
     progress: (watch::Sender<String>, watch::Receiver<String>),
-    /// What could not be done, in words.
+    /// Error messages of the operations that failed.
     failures: Vec<String>,
 }
 
-/// Whether to go on.
+/// Whether the client should keep running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flow {
     On,
     Quit,
-    /// The mesh lets the user in no more.
+    /// The mesh has permanently rejected the user's session.
     Rejected,
 }
 
 impl Controller {
-    /// Connects, asks for the inbox, and then opens what is wanted.
+    /// Connects, requests the inbox, and then opens the conversation `wanted`.
     pub(super) fn start(
         options: client::Options,
         model: Model,
@@ -89,7 +91,7 @@ impl Controller {
             tasks: JoinSet::new(),
             opening: 0,
             sending: 0,
-            told_writing: None,
+            last_typing_sent: None,
             slowed: false,
             watched: BTreeSet::new(),
             wanted,
@@ -98,11 +100,14 @@ impl Controller {
             failures: Vec::new(),
         };
         controller.opening += 1;
-        controller.ask(|http| async move { Outcome::Inbox(http.inbox().await) });
+        controller.spawn_request(|http| async move { Outcome::Inbox(http.inbox().await) });
         (controller, events)
     }
 
-    fn ask<F: Future<Output = Outcome> + Send + 'static>(&mut self, what: impl FnOnce(Http) -> F) {
+    fn spawn_request<F: Future<Output = Outcome> + Send + 'static>(
+        &mut self,
+        what: impl FnOnce(Http) -> F,
+    ) {
         self.tasks.spawn(what(self.http.clone()));
     }
 
@@ -115,26 +120,26 @@ impl Controller {
         self.tasks.spawn(async move { Outcome::Opened(asked.await) });
     }
 
-    /// Whether a room is about to open.
+    /// Returns whether a room is being opened.
     pub(super) fn is_opening(&self) -> bool {
         self.opening > 0
     }
 
-    /// How many messages are neither acknowledged nor refused.
+    /// Returns the number of messages that have been neither acknowledged nor rejected.
     pub(super) fn sending(&self) -> usize {
         self.sending
     }
 
-    /// Whether nothing is under way.
+    /// Returns whether no background task is running.
     pub(super) fn is_idle(&self) -> bool {
         self.tasks.is_empty()
     }
 
-    /// The next outcome; waits for ever when nothing is under way. Cancel safe.
+    /// Waits for the next outcome. Never completes if no task is running. Cancel safe.
     pub(super) async fn outcome(&mut self) -> Outcome {
         loop {
             let joined = tokio::select! {
-                // A transfer's progress comes before its end.
+                // Report a transfer's progress before its completion.
                 biased;
                 Ok(()) = self.progress.1.changed() => {
                     return Outcome::Transfer(Transfer::Progress(self.progress.1.borrow().clone()));
@@ -143,23 +148,23 @@ impl Controller {
             };
             match joined {
                 Some(Ok(outcome)) => return outcome,
-                // A task that panicked has said so.
+                // The panic hook has already reported the panic.
                 Some(Err(_)) => {}
                 None => std::future::pending().await,
             }
         }
     }
 
-    /// Ends the session.
+    /// Closes the session.
     pub(super) async fn close(&self) {
         self.client.close().await;
     }
 
-    /// What could not be done, as an error.
+    /// Checks that no operation has failed.
     ///
     /// # Errors
-    /// When anything failed.
-    pub(super) fn judge(&self) -> anyhow::Result<()> {
+    /// Returns the first failure, with the number of further failures.
+    pub(super) fn check_failures(&self) -> anyhow::Result<()> {
         match self.failures.first() {
             Some(first) if self.failures.len() == 1 => anyhow::bail!("{first}"),
             Some(first) => anyhow::bail!("{first} (and {} more)", self.failures.len() - 1),
@@ -167,8 +172,8 @@ impl Controller {
         }
     }
 
-    /// Forgets what could not be done so far.
-    pub(super) fn forgive(&mut self) {
+    /// Clears the recorded failures.
+    pub(super) fn clear_failures(&mut self) {
         self.failures.clear();
     }
 
@@ -178,20 +183,23 @@ impl Controller {
         self.failures.push(why);
     }
 
-    /// Does what a text says, or says it. While a room opens, it waits for that room.
+    /// Runs the text as a command or sends it as a message. While a room is opening, the text is
+    /// queued for that room.
     pub(super) fn enter(&mut self, text: &str) -> Flow {
         if !self.is_opening() {
-            return self.obey(text);
+            return self.run_input(text);
         }
         if self.model.typed_ahead.len() < TYPED_AHEAD_MAX {
             self.model.typed_ahead.push_back(text.to_owned());
         } else {
-            self.failed("not taken: too much waits for the conversation to open".into());
+            self.failed(
+                "input discarded: too many lines are waiting for the conversation to open".into(),
+            );
         }
         Flow::On
     }
 
-    fn obey(&mut self, text: &str) -> Flow {
+    fn run_input(&mut self, text: &str) -> Flow {
         let input = Input::parse(text);
         match input {
             Input::Nothing => {}
@@ -215,9 +223,11 @@ impl Controller {
             | Input::Pin(..)
             | Input::Pins
             | Input::Invite(_)
-            | Input::Join(_) => self.agree(input),
+            | Input::Join(_) => self.group_command(input),
             Input::Members => self.here(|controller, id| {
-                controller.ask(move |http| async move { Outcome::Members(http.members(id).await) });
+                controller.spawn_request(move |http| async move {
+                    Outcome::Members(http.members(id).await)
+                });
             }),
             Input::Name(_)
             | Input::Whois(_)
@@ -225,7 +235,7 @@ impl Controller {
             | Input::Block { .. }
             | Input::Top(_)
             | Input::Mute(_)
-            | Input::Presence(_) => self.about_people(input),
+            | Input::Presence(_) => self.people_command(input),
             Input::Search(text) => self.search(text),
             Input::Jump(number) => self.jump(number),
             Input::Upload(path) => self.upload(&path),
@@ -238,9 +248,9 @@ impl Controller {
             Input::Switch(to) => match self.model.find(&to) {
                 Some(n) => self.go(n),
                 None => {
-                    // What comes next is not meant for the room from before.
+                    // Later input must not go to the previous room.
                     self.model.current = None;
-                    self.failed(format!("no room {to:?}; /rooms lists them"));
+                    self.failed(format!("unknown room {to:?}; use /rooms to list your rooms"));
                 }
             },
             Input::Help => HELP.iter().for_each(|line| self.model.aside((*line).to_owned())),
@@ -253,11 +263,11 @@ impl Controller {
     fn here(&mut self, what: impl FnOnce(&mut Self, ConversationId)) {
         match self.model.room().map(|room| room.id) {
             Some(id) => what(self, id),
-            None => self.failed("no room is open: /switch N, /direct USER or /new NAME".into()),
+            None => self.failed("no room is open; use /switch N, /direct USER or /new NAME".into()),
         }
     }
 
-    /// Sends a message to the room.
+    /// Sends a message to the current room.
     pub(super) fn say(&mut self, body: String) {
         self.send(MessageContent::text(body));
     }
@@ -280,91 +290,96 @@ impl Controller {
         }
     }
 
-    /// The user has text in the composer, or has none any more. Others are told while it is news.
+    /// Updates the typing indicator according to whether the composer contains text. A notification
+    /// is sent only when the state changes or is due for a refresh.
     pub(super) fn writes(&mut self, is_writing: bool) {
         let here = self.model.room().map(|room| room.id).filter(|_| is_writing);
-        let told = self.told_writing.filter(|(_, at)| at.elapsed() < WRITES_INTERVAL);
-        if here == told.map(|(id, _)| id) {
+        let recent_typing = self.last_typing_sent.filter(|(_, at)| at.elapsed() < TYPING_INTERVAL);
+        if here == recent_typing.map(|(id, _)| id) {
             return;
         }
-        match (here, self.told_writing) {
+        match (here, self.last_typing_sent) {
             (Some(id), _) => self.client.typing(id, true),
             (None, Some((id, _))) => self.client.typing(id, false),
             (None, None) => {}
         }
-        self.told_writing = here.map(|id| (id, Instant::now()));
+        self.last_typing_sent = here.map(|id| (id, Instant::now()));
     }
 
     fn change(&mut self, change: ChangeMembers) {
         self.here(|controller, id| {
-            controller.ask(move |http| async move {
+            controller.spawn_request(move |http| async move {
                 Outcome::Changed(http.change_members(id, &change).await)
             });
         });
     }
 
-    /// One page further back.
+    /// Loads the previous page of history.
     pub(super) fn older(&mut self) {
         self.here(|controller, id| {
             let before = controller.model.room().and_then(|room| room.first_seq());
             if before == Some(1) {
-                return controller.model.aside("nothing was said before".into());
+                return controller.model.aside("no older messages".into());
             }
-            controller.ask(move |http| async move {
+            controller.spawn_request(move |http| async move {
                 Outcome::Older(id, http.history(id, before, None, PAGE).await)
             });
         });
     }
 
-    /// Goes to a room, and asks for what is known of it when that is the first time.
+    /// Switches to room `n`. On the first visit, requests its details, history and receipts.
     pub(super) fn go(&mut self, n: usize) {
         self.model.switch(n);
         self.watch_members();
         let room = &mut self.model.rooms[n];
         let id = room.id;
         if !std::mem::replace(&mut room.opened, true) {
-            self.ask(move |http| async move { Outcome::Named(http.group(id).await) });
-            self.ask(move |http| async move {
+            self.spawn_request(move |http| async move { Outcome::Named(http.group(id).await) });
+            self.spawn_request(move |http| async move {
                 Outcome::Newest(id, http.history(id, None, None, PAGE).await)
             });
-            self.ask(move |http| async move { Outcome::Read(id, http.receipts(id).await) });
+            self.spawn_request(
+                move |http| async move { Outcome::Read(id, http.receipts(id).await) },
+            );
         }
     }
 
-    /// The user sees the newest messages of the room.
+    /// Marks the current room as read up to its newest message.
     pub(super) fn seen(&mut self) {
         if let Some((id, seq)) = self.model.seen() {
             self.client.read(id, seq);
         }
     }
 
-    /// Takes in what the edge says.
+    /// Handles an event from the edge.
     pub(super) fn event(&mut self, event: Event) -> Flow {
         match event {
             Event::Connected(hello) => self.model.connected(&hello.region),
             Event::Disconnected { why } => self.model.disconnected(&why),
             Event::Message { conversation, message } => {
-                // Its name and its acting region come with the view of the conversation.
+                // A message does not include the conversation's name or acting region, so fetch
+                // those if needed.
                 let is_room = conversation.kind != ConversationKind::User;
                 if message.sender != self.model.me.as_str() {
                     self.client.delivered(conversation, message.seq);
                     self.model.ring_for(conversation, &message);
                 }
                 if is_room && self.model.message(conversation, &message, true) {
-                    self.ask(
-                        move |http| async move { Outcome::Named(http.group(conversation).await) },
-                    );
+                    self.spawn_request(move |http| async move {
+                        Outcome::Named(http.group(conversation).await)
+                    });
                 }
             }
             Event::Joined(joined) => {
                 let conversation = joined.conversation_id;
                 let known = self.model.rooms.iter().any(|room| room.id == conversation);
                 self.model.joined(&joined);
-                // Who else is in it comes with its view, and so does the name of a direct one.
-                let is_news = !known && !self.is_opening();
-                self.ask(move |http| async move {
+                // Fetch the conversation to get its members, and the title if it is a direct
+                // conversation.
+                let is_new = !known && !self.is_opening();
+                self.spawn_request(move |http| async move {
                     let view = http.group(conversation).await;
-                    if is_news { Outcome::Joined(view) } else { Outcome::Named(view) }
+                    if is_new { Outcome::Joined(view) } else { Outcome::Named(view) }
                 });
             }
             Event::Settings { conversation, settings } => {
@@ -386,8 +401,8 @@ impl Controller {
             Event::Reaction { conversation, reaction } => {
                 self.model.reacted(conversation, &reaction);
             }
-            // So much was changed that it is read anew.
-            Event::Outdated { conversation } => self.ask(move |http| async move {
+            // Too much has changed to apply incrementally, so reload the history.
+            Event::Outdated { conversation } => self.spawn_request(move |http| async move {
                 Outcome::Newest(conversation, http.history(conversation, None, None, PAGE).await)
             }),
             Event::Typing { conversation, typing } => {
@@ -396,7 +411,7 @@ impl Controller {
             Event::Left { conversation, .. } => self.model.left(conversation),
             Event::RateLimited { .. } if !self.slowed => {
                 self.slowed = true;
-                self.model.aside(SLOWED.into());
+                self.model.aside(RATE_LIMIT_NOTICE.into());
             }
             Event::Error(error) => {
                 self.model.aside(sanitize(&format!("{}: {}", error.code, error.message)))
@@ -410,14 +425,14 @@ impl Controller {
         Flow::On
     }
 
-    /// Takes in what came of something. Once a room is open, what was typed ahead is done.
+    /// Handles the outcome of a background task. Once the room is open, runs the queued input.
     pub(super) fn settle(&mut self, outcome: Outcome) -> Flow {
         self.note(outcome);
         self.watch_members();
         while !self.is_opening()
             && let Some(text) = self.model.typed_ahead.pop_front()
         {
-            match self.obey(&text) {
+            match self.run_input(&text) {
                 Flow::On => {}
                 end => return end,
             }

@@ -1,4 +1,4 @@
-//! One frame of the screen: rooms on the left, the talk in the middle, members on the right, the
+//! Draws one frame: rooms on the left, the transcript in the middle, members on the right and the
 //! composer below.
 
 mod transcript;
@@ -19,28 +19,28 @@ use super::model::{Link, Model, Room};
 
 const ROOMS_WIDTH: u16 = 22;
 const MEMBERS_WIDTH: u16 = 20;
-/// Narrower screens show no members.
+/// Minimum screen width for showing the member list.
 const WIDE: u16 = 90;
-/// Narrower screens show no rooms.
+/// Minimum screen width for showing the room list.
 const NARROW: u16 = 50;
-/// The composer grows with its text up to this part of the screen.
+/// The composer grows with its text, up to the screen height divided by this number.
 const COMPOSER_PART: u16 = 3;
 
-/// Where the user looks in the talk.
+/// The scroll position in the transcript.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Scroll {
-    /// Lines below the screen.
+    /// Number of lines hidden below the viewport.
     pub(super) lines: usize,
-    /// The newest message of the last frame: what comes after it does not move the screen of a user
-    /// who reads further back.
+    /// Seq of the newest message in the previous frame. Used to keep the viewport still when
+    /// messages arrive while the user is scrolled back.
     newest: u64,
-    /// Lines of a page.
+    /// Number of lines per page.
     pub(super) page: usize,
-    /// Whether the oldest line that is here is on the screen.
+    /// Whether the oldest loaded line is visible.
     pub(super) is_top: bool,
 }
 
-/// Draws it. Returns where the user looks now.
+/// Draws a frame and returns the updated scroll position.
 pub(super) fn draw(
     frame: &mut Frame<'_>,
     model: &Model,
@@ -79,7 +79,7 @@ fn dim() -> Style {
 }
 
 fn draw_head(frame: &mut Frame<'_>, area: Rect, model: &Model) {
-    let who = format!(" {} of {} ", sanitize(model.me.as_str()), model.tenant);
+    let who = format!(" {} ({}) ", sanitize(model.me.as_str()), model.tenant);
     let (state, color) = match &model.link {
         Link::Connecting => ("connecting…".to_owned(), Color::Yellow),
         Link::Up { region } => (format!("● {region}"), Color::Green),
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_screen_of_any_size_shows_the_room_or_as_much_of_it_as_fits() {
+    fn the_room_is_drawn_at_any_screen_size() {
         let (mut model, id) = room();
         say(&mut model, id, 1, "how is everyone today?\r\n\x1b[2Jfine?");
         model.sending(id, &ClientMsgId::new("x").unwrap(), "fine");
@@ -241,7 +241,7 @@ mod tests {
             let (screen, _) = screen(&model, "hello", size, far);
             if size.0 == 120 {
                 for seen in [
-                    "ann of demo",
+                    "ann (demo)",
                     "● eu-west",
                     "#plans",
                     "00:00 bob how is everyone today?",
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn the_composer_grows_with_its_text_and_leaves_the_talk_its_place() {
+    fn the_composer_grows_but_leaves_space_for_the_transcript() {
         let (mut model, id) = room();
         say(&mut model, id, 1, "hi");
         let (small, _) = screen(&model, "one\ntwo\nthree", (80, 24), Scroll::default());
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_who_reads_further_back_is_not_moved_by_what_comes() {
+    fn new_messages_do_not_move_a_scrolled_back_view() {
         let (mut model, id) = room();
         (1..=50).for_each(|seq| say(&mut model, id, seq, &format!("number {seq}.")));
         let size = (80, 14);

@@ -1,157 +1,161 @@
-//! What an entered text means.
+//! Parses user input into messages and slash commands.
 
 use wire::ConversationKind;
 use wire::client::request::PresenceChoice;
 
-/// What the user wants.
+/// A parsed message or command.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Input {
-    /// Nothing was typed.
+    /// The input was blank.
     Nothing,
-    /// Send this.
+    /// Sends this text as a message.
     Say(String),
-    /// A new group or channel.
+    /// Creates a group or channel.
     New {
         kind: ConversationKind,
         name: String,
         members: Vec<String>,
     },
-    /// The direct conversation with a user.
+    /// Opens the direct conversation with a user.
     Direct(String),
     Add(Vec<String>),
     Remove(Vec<String>),
     Members,
-    /// The room has another name.
+    /// Renames the room.
     Rename(String),
-    /// What the room is about; empty: that is asked.
+    /// Sets the room's topic, or shows it if the text is empty.
     Topic(String),
     Leave,
-    /// The last message that has this text, or the last one of all; false: takes the pin off.
+    /// Pins (`true`) or unpins (`false`) the last message that contains this text. Empty text
+    /// matches any message.
     Pin(bool, String),
     Pins,
-    /// A link by which so many may come in.
+    /// Creates an invite link, optionally limited to this many uses.
     Invite(Option<u32>),
-    /// By the code of such a link, or the link.
+    /// Joins a group with an invite link or its code.
     Join(String),
-    /// What the user wants to be called.
+    /// Sets the user's display name.
     Name(String),
-    /// What another user says of themself.
+    /// Shows another user's profile.
     Whois(String),
-    /// The people whose name or id begins so.
+    /// Finds users whose name or ID starts with this text.
     Find(String),
-    /// Whether to hear from a user in a direct conversation.
+    /// Blocks or unblocks direct messages from a user.
     Block {
         user: String,
         blocked: bool,
     },
-    /// Whether the room stands before the others.
+    /// Pins the room to the top of the room list, or unpins it.
     Top(bool),
-    /// Whether the user hears nothing of the room while they are elsewhere.
+    /// Mutes or unmutes the room. A muted room is silent while another room is open.
     Mute(bool),
-    /// How others see the user.
+    /// Sets the user's presence status.
     Presence(PresenceChoice),
-    /// The user's last message says this instead.
+    /// Replaces the text of the user's last message.
     Edit(String),
-    /// Deletes the user's last message, or the last one with this text.
+    /// Deletes the user's last message that contains this text. Empty text matches any message.
     Delete(String),
-    /// Reacts to the last message, or the last one with this text; false: no longer.
+    /// Adds or removes a reaction on the last message that contains `text`.
     React {
         emoji: String,
         text: String,
         active: bool,
     },
-    /// Replies to the last message of somebody else.
+    /// Replies to the last message from another user.
     Reply(String),
-    /// What was said in the thread of the last message, or the last one with this text.
+    /// Shows the thread of the last message that contains this text.
     Thread(String),
-    /// Goes on in the thread of the last message of somebody else, or begins one there.
+    /// Replies in the thread of the last message from another user, starting the thread if
+    /// necessary.
     Answer(String),
-    /// Finds messages in all rooms.
+    /// Searches the messages of all rooms.
     Search(String),
-    /// To a hit of the last search, from 1.
+    /// Jumps to a result of the last search, numbered from 1.
     Jump(usize),
     /// Sends the file at this path.
     Upload(String),
-    /// The last file whose name has this text.
+    /// Saves the last file whose name contains this text.
     Save(String),
-    /// The last message of somebody else that has this text.
+    /// Reports the last message from another user that contains `text`.
     Report {
         reason: String,
         text: String,
     },
     Hooks(Hooks),
-    /// Whether the terminal may ring.
+    /// Enables or disables the terminal bell.
     Bell(bool),
-    /// Older messages.
+    /// Loads older messages.
     History,
-    /// The rooms, numbered.
+    /// Lists the rooms with their numbers.
     Rooms,
-    /// To the room of this number, from 1, or of this name.
+    /// Switches to the room with this name or number. Numbers start at 1.
     Switch(String),
     Help,
     Quit,
-    /// Not understood; why.
+    /// An invalid command, with the error message.
     Wrong(String),
 }
 
-/// About the room's incoming webhooks.
+/// Commands for the room's incoming webhooks.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Hooks {
     List,
-    /// With this name.
+    /// Creates a webhook with this name.
     Add(String),
-    /// By its id.
+    /// Removes the webhook with this ID.
     Remove(String),
 }
 
-/// Shown by `/help`.
+/// The lines that `/help` prints.
 pub(super) const HELP: &[&str] = &[
-    "/new NAME [USER…]  make a group and go there",
-    "/channel NAME      make a channel: you write, and many read",
-    "/direct USER       talk to one person",
-    "/edit TEXT         your last message says this instead",
-    "/delete [TEXT]     delete your last message, or your last one with this text",
-    "/react 👍 [TEXT]   react to the last message, or the last one with this text; /unreact",
-    "/reply TEXT        answer the last message of somebody else",
-    "/answer TEXT       the same, in a thread of its own",
-    "/thread [TEXT]     read the thread of the last message, or the last one with this text",
-    "/rooms             list what you are in",
-    "/switch N|NAME     go to another room",
-    "/add USER…         let people in",
-    "/remove USER…      put people out, or yourself",
-    "/rename NAME       call the group something else",
-    "/topic [TEXT]      what the group is about",
-    "/pin [TEXT]        pin the last message, or the last one with this text",
-    "/unpin [TEXT]      take the pin off again",
-    "/pins              what is pinned",
-    "/invite [N]        a link by which people (at most N) come in",
-    "/join LINK         come in by such a link",
+    "/new NAME [USER…]  create a group and open it",
+    "/channel NAME      create a broadcast channel",
+    "/direct USER       open a direct conversation",
+    "/edit TEXT         replace the text of your last message",
+    "/delete [TEXT]     delete your last message, or your last one containing TEXT",
+    "/react 👍 [TEXT]   react to the last message, or the last one containing TEXT; /unreact",
+    "/reply TEXT        reply to the last message from another user",
+    "/answer TEXT       reply in a thread to the last message from another user",
+    "/thread [TEXT]     show the thread of the last message, or the last one containing TEXT",
+    "/rooms             list your rooms",
+    "/switch N|NAME     switch to another room",
+    "/add USER…         add members",
+    "/remove USER…      remove members, or yourself",
+    "/rename NAME       rename the group",
+    "/topic [TEXT]      show or set the topic",
+    "/pin [TEXT]        pin the last message, or the last one containing TEXT",
+    "/unpin [TEXT]      unpin the last message, or the last one containing TEXT",
+    "/pins              list pinned messages",
+    "/invite [N]        create an invite link, optionally limited to N uses",
+    "/join LINK         join a group with an invite link",
     "/leave             leave the group",
-    "/members or /who   who is in the room, and who is there",
-    "/away /dnd         say that you are elsewhere, or not to be disturbed",
-    "/online /invisible say that you are there, or nothing",
-    "/history           what was said before",
-    "/search WORDS      find messages in all your rooms",
-    "/jump N            go to the room of a hit, and read around it",
+    "/members or /who   list the members and their status",
+    "/away /dnd         set your status to away or do not disturb",
+    "/online /invisible appear online or offline",
+    "/history           load older messages",
+    "/search WORDS      search the messages in all your rooms",
+    "/jump N            show search result N in context",
     "/upload FILE       send a file",
-    "/save [NAME]       save the last file, or the last one so named, in the current folder",
-    "/report WHY [TEXT] report the last message of somebody else, or the last one with this text",
-    "/hooks             programs that post here; /hooks add NAME; /hooks remove ID",
-    "/bell on|off       ring for direct messages and mentions",
-    "/name NAME         what you want to be called",
-    "/whois USER        what somebody says of themself",
-    "/find NAME         people whose name begins so",
-    "/block USER        hear nothing more from somebody; /unblock USER",
-    "/top               this room first, also on your other devices; /untop",
-    "/mute              no word of this room while you are in another; /unmute",
-    "/quit              leave the program",
-    "//text             say /text",
-    "Alt-Enter starts another line, Up brings back what was entered last",
-    "what is pasted is text and never a command",
+    "/save [NAME]       save the last file, or the last one matching NAME, to the current \
+     directory",
+    "/report WHY [TEXT] report the last message from another user, or the last one \
+     containing TEXT",
+    "/hooks             list incoming webhooks; /hooks add NAME; /hooks remove ID",
+    "/bell on|off       ring the bell for direct messages and mentions",
+    "/name NAME         set your display name",
+    "/whois USER        show a user's profile",
+    "/find NAME         find users whose name starts with NAME",
+    "/block USER        block direct messages from a user; /unblock USER",
+    "/top               pin this room to the top of the list on all your devices; /untop",
+    "/mute              silence this room while another is open; /unmute",
+    "/quit              exit",
+    "//text             send /text as a message",
+    "Alt-Enter inserts a line break; Up recalls your last input",
+    "pasted text is never treated as a command",
 ];
 
 impl Input {
-    /// Reads a text. Only a single line can be a command.
+    /// Parses user input. Only single-line input can be a command.
     pub(super) fn parse(text: &str) -> Self {
         let text = text.trim_end_matches(['\r', '\n']);
         if text.trim().is_empty() {
@@ -205,18 +209,18 @@ impl Input {
             ("away", []) => Self::Presence(PresenceChoice::Away),
             ("dnd", []) => Self::Presence(PresenceChoice::Dnd),
             ("invisible", []) => Self::Presence(PresenceChoice::Invisible),
-            ("edit", [_, ..]) => Self::Edit(said(command)),
+            ("edit", [_, ..]) => Self::Edit(argument_text(command)),
             ("delete", _) => Self::Delete(rest.join(" ")),
             ("react" | "unreact", [emoji, text @ ..]) => {
                 Self::React { emoji: emoji.clone(), text: text.join(" "), active: verb == "react" }
             }
-            ("reply", [_, ..]) => Self::Reply(said(command)),
-            ("answer", [_, ..]) => Self::Answer(said(command)),
+            ("reply", [_, ..]) => Self::Reply(argument_text(command)),
+            ("answer", [_, ..]) => Self::Answer(argument_text(command)),
             ("thread", _) => Self::Thread(rest.join(" ")),
-            ("search", [_, ..]) => Self::Search(said(command)),
+            ("search", [_, ..]) => Self::Search(argument_text(command)),
             ("jump", [number]) if let Ok(number) = number.parse() => Self::Jump(number),
-            ("upload", [_, ..]) => Self::Upload(said(command)),
-            ("save", _) => Self::Save(said(command)),
+            ("upload", [_, ..]) => Self::Upload(argument_text(command)),
+            ("save", _) => Self::Save(argument_text(command)),
             ("report", [reason, text @ ..]) => {
                 Self::Report { reason: reason.clone(), text: text.join(" ") }
             }
@@ -232,28 +236,34 @@ impl Input {
             ("help", _) => Self::Help,
             ("quit" | "exit", []) => Self::Quit,
             _ => Self::Wrong(match help_of(&verb) {
-                Some(help) => format!("this is how: {help}"),
-                None => format!("there is no /{verb}; /help shows what there is, //{verb} says it"),
+                Some(help) => format!("usage: {help}"),
+                None => format!(
+                    "unknown command /{verb}; use /help to list the commands, or //{verb} to \
+                 send it as text"
+                ),
             }),
         }
     }
 }
 
-/// The line of `/help` that tells of a command.
+/// Returns the `/help` line that describes a command.
 pub(super) fn help_of(verb: &str) -> Option<&'static str> {
-    let tells = |line: &&&str| {
+    let describes_command = |line: &&&str| {
         let mut words = line.split([' ', ';']).filter_map(|word| word.strip_prefix('/'));
         !verb.is_empty() && words.any(|word| word == verb)
     };
-    HELP.iter().find(tells).copied()
+    HELP.iter().find(describes_command).copied()
 }
 
-/// What stands behind a command, with its spaces.
-fn said(command: &str) -> String {
-    command.split_once(char::is_whitespace).map_or("", |(_, said)| said.trim()).to_owned()
+/// Returns the text after the command name, preserving inner whitespace.
+fn argument_text(command: &str) -> String {
+    command
+        .split_once(char::is_whitespace)
+        .map_or("", |(_, argument_text)| argument_text.trim())
+        .to_owned()
 }
 
-/// `@bob` and `bob` are the same person.
+/// Removes the optional `@` prefix from a user name.
 fn bare(user: &str) -> String {
     user.strip_prefix('@').filter(|user| !user.is_empty()).unwrap_or(user).to_owned()
 }
@@ -263,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_understood() {
+    fn messages_and_commands_are_parsed() {
         assert_eq!(Input::parse("  \r\n"), Input::Nothing);
         assert_eq!(Input::parse(" hi there \n"), Input::Say(" hi there ".into()));
         assert_eq!(Input::parse("//etc/hosts"), Input::Say("/etc/hosts".into()));

@@ -1,14 +1,14 @@
-//! `hearth chat`: a terminal client. Full screen for a person at a terminal, lines for pipes.
+//! `hearth chat`: a terminal client. It runs full screen on a terminal and line by line in a pipe.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`input`] | what an entered text means |
-//! | [`controller`] | does it: the SDK on one side, the model on the other |
-//! | [`profile`] | profiles, blocks and pins |
-//! | [`model`] | rooms, messages, members, delivery: what there is to show |
-//! | [`screen`], [`terminal`], [`compose`], [`draw`] | full screen: the loop; the terminal itself; the text being written; a frame |
-//! | [`lines`] | one line at a time, some of them commands |
-//! | [`pipe`] | every line a message |
+//! | [`input`] | parses messages and slash commands |
+//! | [`controller`] | executes input through the SDK and updates the model |
+//! | [`profile`] | requests for profiles, blocking, and pinning or muting rooms |
+//! | [`model`] | the displayed state: rooms, messages, members and delivery status |
+//! | [`screen`], [`terminal`], [`compose`], [`draw`] | full-screen mode: event loop, terminal setup, input field and rendering |
+//! | [`lines`] | line mode, which accepts commands |
+//! | [`pipe`] | pipe mode, in which every line is a message |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -66,13 +66,14 @@ pub struct Options {
     conversation: Option<String>,
 }
 
-/// Talks until the user leaves.
+/// Runs the client until the user quits.
 ///
 /// # Errors
-/// When the mesh is not there, the conversation cannot be opened, or (in a pipe) a line could not
+/// Fails if the mesh is not running, the conversation cannot be opened, or a piped line could not
 /// be sent.
 pub fn run(options: Options) -> anyhow::Result<()> {
-    // Asked before there are threads: later the time zone may be unknowable.
+    // Read the offset before any thread starts, because the lookup may fail in a multi-threaded
+    // process.
     let offset = UtcOffset::current_local_offset().unwrap_or(UtcOffset::UTC);
     cli_io::runtime::wait_for(chat(options, offset))
 }
@@ -87,7 +88,9 @@ async fn chat(options: Options, offset: UtcOffset) -> anyhow::Result<()> {
     let mut model = Model::new(options.user.clone(), access.tenant().clone(), offset);
     if !access.regions().contains(&region) {
         let (tenant, regions) = (access.tenant(), access.regions().join(", "));
-        model.aside(format!("{region} may not serve users of {tenant}; these may: {regions}"));
+        model.aside(format!(
+            "{region} is not allowed to serve tenant {tenant}; allowed regions: {regions}"
+        ));
     }
     let is_typed = std::io::stdin().is_terminal();
     let has_commands = options.plain || options.conversation.is_none() || is_typed;

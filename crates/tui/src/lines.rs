@@ -1,4 +1,4 @@
-//! One line at a time: for scripts that give commands, and for plain terminals.
+//! Line mode, for scripts that issue commands and for plain terminals.
 
 use std::time::Duration;
 
@@ -9,21 +9,22 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use super::controller::{Controller, Flow};
 use super::model::OutputLine;
 
-/// After the end of stdin, what is under way gets so long.
+/// Time allowed for pending operations after stdin ends.
 const FINISH: Duration = Duration::from_secs(60);
-/// After the last line of a pipe, what others say right then is still shown.
+/// After the last input line, incoming messages are still printed until none has arrived for this
+/// long.
 const LINGER: Duration = Duration::from_millis(100);
-/// While so many messages are on their way, no further line is read.
+/// No further input is read while this many messages are in flight.
 const SENDING_MAX: usize = 256;
 
-/// Talks until stdin ends or the user leaves.
+/// Runs until stdin ends or the user quits.
 ///
 /// # Errors
-/// When anything that was asked for could not be done.
+/// Fails if any requested operation failed.
 pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyhow::Result<()> {
     let mut stdin = BufReader::new(tokio::io::stdin()).lines();
     loop {
-        tell(&mut controller)?;
+        print_output(&mut controller)?;
         controller.seen();
         let flow = tokio::select! {
             Some(event) = events.next() => controller.event(event),
@@ -40,20 +41,20 @@ pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyho
     let finished = tokio::time::timeout(FINISH, finish(&mut controller, &mut events)).await;
     controller.close().await;
     match finished {
-        Ok(told) => told?,
-        Err(_) => anyhow::bail!("not everything was done within {} s", FINISH.as_secs()),
+        Ok(received) => received?,
+        Err(_) => anyhow::bail!("pending operations did not finish within {} s", FINISH.as_secs()),
     }
-    controller.judge()
+    controller.check_failures()
 }
 
-/// Until nothing is under way and nobody says anything.
+/// Handles events until no operation is pending and no more events arrive.
 ///
 /// # Errors
-/// When stdout cannot be written.
+/// Fails if stdout cannot be written.
 pub(super) async fn finish(controller: &mut Controller, events: &mut Events) -> anyhow::Result<()> {
     let mut quiet = false;
     loop {
-        tell(controller)?;
+        print_output(controller)?;
         if controller.is_idle() && quiet {
             return Ok(());
         }
@@ -61,7 +62,7 @@ pub(super) async fn finish(controller: &mut Controller, events: &mut Events) -> 
             outcome = controller.outcome() => { controller.settle(outcome); }
             Some(event) = events.next() => {
                 if controller.event(event) != Flow::On {
-                    return tell(controller);
+                    return print_output(controller);
                 }
             }
             () = tokio::time::sleep(LINGER), if controller.is_idle() => quiet = true,
@@ -69,15 +70,15 @@ pub(super) async fn finish(controller: &mut Controller, events: &mut Events) -> 
     }
 }
 
-/// Prints what happened.
+/// Prints the model's pending output.
 ///
 /// # Errors
-/// When stdout cannot be written.
-pub(super) fn tell(controller: &mut Controller) -> anyhow::Result<()> {
-    // Further lines of a message are indented: none can pass for a message of somebody else.
+/// Fails if stdout cannot be written.
+pub(super) fn print_output(controller: &mut Controller) -> anyhow::Result<()> {
+    // Indent continuation lines, so that a message cannot imitate a message from another user.
     let indented = |body: String| body.replace('\n', "\n      ");
-    for news in controller.model.news() {
-        match news {
+    for output in controller.model.output() {
+        match output {
             OutputLine::Message { room, time, sender, body } => {
                 let room = room.map(|room| format!("[{room}] ")).unwrap_or_default();
                 out::line(format_args!("{room}{time} <{sender}> {}", indented(body)))?;

@@ -1,17 +1,18 @@
-//! What there is to show: rooms, their messages and members, the delivery of one's own. Pure.
+//! The displayed state: rooms, their messages and members, and the delivery status of the user's
+//! own messages. It performs no I/O.
 //!
-//! | module | what it knows |
+//! | module | state |
 //! |---|---|
-//! | [`members`] | which rooms there are, and who is in them |
-//! | [`messages`] | what was said, and what became of one's own |
-//! | [`receipts`] | who has read what |
-//! | [`settings`] | what its members agree on, and what they have pinned |
-//! | [`presence`] | who is there |
-//! | [`amendments`] | edits, deletions, reactions, and who writes |
-//! | [`files`], [`search`], [`bell`] | attachments; hits; when to ring |
+//! | [`members`] | rooms and their members |
+//! | [`messages`] | messages and delivery status |
+//! | [`receipts`] | read and delivery receipts |
+//! | [`settings`] | group settings and pinned messages |
+//! | [`presence`] | presence of other users |
+//! | [`amendments`] | edits, deletions, reactions and typing indicators |
+//! | [`files`], [`search`], [`bell`] | attachments, search results and the terminal bell |
 //!
-//! Something else that is shown of a room is a file beside these: its part of [`Room`], and the
-//! methods of [`Model`] that change it.
+//! To display something new about a room, add a module beside these, with its fields of [`Room`]
+//! and the methods of [`Model`] that update them.
 
 mod amendments;
 mod bell;
@@ -35,7 +36,7 @@ pub(super) use self::files::with_files;
 pub(super) use self::messages::{Delivery, DisplayedMessage, Pending};
 pub(super) use self::receipts::{ReadState, ReceiptStatus};
 
-/// Lines about this and that kept of one room, and of none.
+/// Maximum number of asides (status lines) kept per room, and outside any room.
 const ASIDES_MAX: usize = 200;
 
 pub(super) struct Model {
@@ -43,62 +44,62 @@ pub(super) struct Model {
     pub(super) tenant: TenantId,
     offset: UtcOffset,
     pub(super) link: Link,
-    /// In the order in which they appeared.
+    /// The user's rooms, in the order in which they appeared.
     pub(super) rooms: Vec<Room>,
     pub(super) current: Option<usize>,
-    /// What belongs to no room.
+    /// Status lines that belong to no room.
     pub(super) asides: VecDeque<String>,
-    /// Entered while a room opens, and meant for it.
+    /// Input queued for the room that is being opened.
     pub(super) typed_ahead: VecDeque<String>,
-    /// How far a file has come, in words.
+    /// Progress text of the current file transfer.
     pub(super) transfer: Option<String>,
     pub(super) bell: bell::Bell,
-    /// What happened since it was last taken, for those who show one line at a time.
-    news: VecDeque<OutputLine>,
-    /// Who is there, of those in the room that is open and of those with whom the user talks alone.
+    /// Output that line mode and pipe mode have not yet printed.
+    output: VecDeque<OutputLine>,
+    /// Presence of the current room's members and of the user's direct contacts.
     presences: BTreeMap<String, PresenceState>,
 }
 
-/// How the connection is.
+/// The state of the connection.
 pub(super) enum Link {
     Connecting,
     Up { region: String },
     Down { why: String },
 }
 
-/// One conversation.
+/// A conversation.
 pub(super) struct Room {
     pub(super) id: ConversationId,
-    /// As it is called here: `#plans`, `@bob`.
+    /// The display title, such as `#plans` or `@bob`.
     pub(super) title: String,
     pub(super) members: BTreeMap<String, MemberPayload>,
-    /// More than are listed in a channel, and in a large group.
+    /// Total number of members. In a channel or a large group, this exceeds the number in
+    /// `members`.
     pub(super) member_count: u32,
     pub(super) acting_region: String,
-    /// The highest that was seen. A higher one may mean another acting region.
+    /// The highest epoch seen. A higher epoch may mean that the acting region has changed.
     epoch: u64,
     pub(super) durability: Durability,
-    /// By seq.
+    /// Messages by seq.
     pub(super) messages: BTreeMap<u64, DisplayedMessage>,
-    /// One's own that nobody has shown back yet.
+    /// The user's own messages that have not yet been delivered back to this client.
     pub(super) pending: Vec<Pending>,
-    /// Each after the message of that seq.
+    /// Status lines, each with the seq of the message that it follows.
     pub(super) asides: VecDeque<(u64, String)>,
     pub(super) unread: u64,
-    /// Of what is said before, the user hears nothing while they are in another room.
+    /// Messages sent before this time are not announced while another room is open.
     muted_until_ms: u64,
     reading: ReadState,
-    /// What it is about.
     pub(super) topic: Option<String>,
-    /// The messages that are pinned.
+    /// Seqs of the pinned messages.
     pins: Vec<u64>,
-    /// Who writes, and until when that holds.
+    /// Users who are typing, with the time at which each indicator expires.
     writers: BTreeMap<String, Instant>,
-    /// Whether members and the newest page of history were asked for.
+    /// Whether the members and the newest page of history have been requested.
     pub(super) opened: bool,
 }
 
-/// For those who show one line at a time.
+/// A line of output in line mode and pipe mode.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum OutputLine {
     Message { room: Option<String>, time: String, sender: String, body: String },
@@ -119,14 +120,14 @@ impl Model {
             typed_ahead: VecDeque::new(),
             transfer: None,
             bell: bell::Bell::default(),
-            news: VecDeque::new(),
+            output: VecDeque::new(),
             presences: BTreeMap::new(),
         }
     }
 
-    /// What happened since the last call.
-    pub(super) fn news(&mut self) -> impl Iterator<Item = OutputLine> + use<> {
-        std::mem::take(&mut self.news).into_iter()
+    /// Takes the output produced since the last call.
+    pub(super) fn output(&mut self) -> impl Iterator<Item = OutputLine> + use<> {
+        std::mem::take(&mut self.output).into_iter()
     }
 
     pub(super) fn room(&self) -> Option<&Room> {
@@ -137,7 +138,7 @@ impl Model {
         self.rooms.iter_mut().find(|room| room.id == id)
     }
 
-    /// The number of the room called so, or numbered so from 1.
+    /// Returns the index of the room with this name, ID or number. Numbers start at 1.
     pub(super) fn find(&self, name: &str) -> Option<usize> {
         let by_number = name
             .parse::<usize>()
@@ -154,7 +155,7 @@ impl Model {
         let again = matches!(self.link, Link::Down { .. });
         let region = sanitize(region);
         if again {
-            self.aside(format!("connected again, to {region}"));
+            self.aside(format!("reconnected to {region}"));
         } else if matches!(self.link, Link::Connecting) {
             self.aside(format!("connected to {region} as {}", sanitize(self.me.as_str())));
         }
@@ -163,20 +164,20 @@ impl Model {
 
     pub(super) fn disconnected(&mut self, why: &str) {
         let why = sanitize(why);
-        self.aside(format!("connection lost ({why}); looking for another edge"));
+        self.aside(format!("connection lost ({why}); trying another edge"));
         self.link = Link::Down { why };
     }
 
-    /// A line about this and that, where the user looks.
+    /// Shows an aside: a status line in the current room, or outside any room if none is open.
     pub(super) fn aside(&mut self, text: String) {
-        self.news.push_back(OutputLine::Aside(text.clone()));
+        self.output.push_back(OutputLine::Aside(text.clone()));
         match self.current {
             Some(n) => self.rooms[n].aside(text),
             None => push_bounded(&mut self.asides, text, ASIDES_MAX),
         }
     }
 
-    /// Goes to a room.
+    /// Switches to room `n` and clears its unread count.
     pub(super) fn switch(&mut self, n: usize) {
         self.current = Some(n);
         self.rooms[n].unread = 0;
@@ -187,7 +188,7 @@ impl Model {
         at.checked_to_offset(self.offset)
     }
 
-    /// `12:30`, where the user is.
+    /// Formats a timestamp as local time, such as `12:30`.
     fn clock(&self, ts_ms: u64) -> String {
         self.local(ts_ms)
             .map_or_else(|| "--:--".to_owned(), |at| format!("{:02}:{:02}", at.hour(), at.minute()))
@@ -200,12 +201,12 @@ impl Room {
         push_bounded(&mut self.asides, (after, text), ASIDES_MAX);
     }
 
-    /// The oldest message that is here.
+    /// Returns the seq of the oldest loaded message.
     pub(super) fn first_seq(&self) -> Option<u64> {
         self.messages.first_key_value().map(|(seq, _)| *seq)
     }
 
-    /// The newest.
+    /// Returns the seq of the newest loaded message.
     pub(super) fn last_seq(&self) -> Option<u64> {
         self.messages.last_key_value().map(|(seq, _)| *seq)
     }

@@ -1,6 +1,6 @@
-//! A pipe or a file on stdin: every line is a message, sent in order, each acknowledged before the
-//! next is read. So a reader of any length waits instead of filling a queue, and whoever stops it
-//! learns how far it came.
+//! Pipe mode: every line on stdin is a message. Each line is acknowledged before the next is read,
+//! so input of any length is sent in order with backpressure, and an interrupted run can report
+//! exactly which lines were sent.
 
 use std::fs::File;
 use std::io::{IsTerminal as _, stderr, stdin, stdout};
@@ -15,21 +15,22 @@ use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader, S
 use tokio::time::{Instant, sleep_until, timeout};
 use wire::limits;
 
-use super::controller::{Controller, Flow, SLOWED};
-use super::lines::{finish, tell};
+use super::controller::{Controller, Flow, RATE_LIMIT_NOTICE};
+use super::lines::{finish, print_output};
 
-/// Given up when the mesh acknowledges nothing for so long. A lost region is back within seconds.
+/// The command fails if no ack arrives for this long. Failover from a lost region takes only
+/// seconds.
 const STALL_MAX: Duration = Duration::from_secs(120);
-/// After Ctrl-C, the line that is on its way gets so long.
+/// Time to wait after Ctrl-C for the ack of the line in flight.
 const LAST_LINE: Duration = Duration::from_secs(2);
 
-/// Sends what stdin has.
+/// Sends every line from stdin.
 ///
 /// # Errors
-/// When a line is no message or is not acknowledged, or a signal ends it. The error says which lines
-/// are sent.
+/// Fails if a line is not a valid message or is not acknowledged, or if a signal interrupts the
+/// command. The error states which lines were sent.
 pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyhow::Result<()> {
-    // SIGHUP keeps its meaning: `nohup` has switched it off.
+    // SIGHUP is not handled, because a handler would override `nohup`.
     let mut interrupts = Interrupts::listen(&[Interrupted::Interrupt, Interrupted::Terminate])?;
     let mut pipe = Pipe::new();
     let sent = tokio::select! {
@@ -37,22 +38,23 @@ pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyho
         interrupted = interrupts.next() => Err(interrupted.into()),
     };
     if sent.is_err() && controller.sending() > 0 {
-        // Its outcome decides where to go on. The one signal was enough to wait no longer than this.
+        // The outcome of the line in flight determines where to resume. The wait is short, so that
+        // one signal is enough to stop the command.
         let _ = timeout(LAST_LINE, pipe.settle(&mut controller, &mut events)).await;
     }
-    pipe.ear.progress.finish_and_clear();
+    pipe.reporter.progress.finish_and_clear();
     controller.close().await;
     sent.map_err(|error| error.context(pipe.how_far(controller.sending() > 0)))
 }
 
 struct Pipe {
     lines: Lines<Stdin>,
-    /// The last line that is acknowledged or empty, from 1.
+    /// Number of the last line that was acknowledged or empty, starting at 1.
     done: u64,
-    ear: EventReporter,
+    reporter: EventReporter,
 }
 
-/// Hears what the mesh says, and tells it.
+/// Receives events from the mesh and prints them.
 struct EventReporter {
     slowed: bool,
     progress: ProgressBar,
@@ -61,7 +63,7 @@ struct EventReporter {
 impl Pipe {
     fn new() -> Self {
         let lines = Lines::new(tokio::io::stdin());
-        Self { lines, done: 0, ear: EventReporter { slowed: false, progress: progress() } }
+        Self { lines, done: 0, reporter: EventReporter { slowed: false, progress: progress() } }
     }
 
     async fn send(
@@ -73,21 +75,26 @@ impl Pipe {
             self.settle(controller, events).await?;
             let line = tokio::select! {
                 line = self.lines.next() => line?,
-                // Others talk while the pipe is silent.
-                flow = self.ear.listen(controller, events) => match flow? {
+                // Keep handling incoming messages while waiting for input.
+                flow = self.reporter.listen(controller, events) => match flow? {
                     Flow::On => continue,
-                    Flow::Quit | Flow::Rejected => return controller.judge(),
+                    Flow::Quit | Flow::Rejected => return controller.check_failures(),
                 },
             };
             match line {
                 Some(line) if line.trim().is_empty() => {}
                 Some(line) => controller.say(line),
-                None => return finish(controller, events).await.and_then(|()| controller.judge()),
+                None => {
+                    return finish(controller, events)
+                        .await
+                        .and_then(|()| controller.check_failures());
+                }
             }
         }
     }
 
-    /// Until the conversation is open and the line on its way has its outcome.
+    /// Waits until the conversation is open and the line in flight has been acknowledged or
+    /// rejected.
     async fn settle(
         &mut self,
         controller: &mut Controller,
@@ -96,38 +103,38 @@ impl Pipe {
         let given_up = Instant::now() + STALL_MAX;
         while controller.is_opening() || controller.sending() > 0 {
             tokio::select! {
-                flow = self.ear.listen(controller, events) => if flow? != Flow::On {
-                    return controller.judge();
+                flow = self.reporter.listen(controller, events) => if flow? != Flow::On {
+                    return controller.check_failures();
                 },
                 () = sleep_until(given_up) => anyhow::bail!(
-                    "the mesh has acknowledged nothing for {} s",
+                    "no acknowledgement from the mesh for {} s",
                     STALL_MAX.as_secs()
                 ),
             }
         }
-        controller.judge()?;
+        controller.check_failures()?;
         self.done = self.lines.number;
-        self.ear.progress.set_position(self.lines.bytes);
-        self.ear.progress.set_message(format!("{} lines sent", self.done));
+        self.reporter.progress.set_position(self.lines.bytes);
+        self.reporter.progress.set_message(format!("{} lines sent", self.done));
         Ok(())
     }
 
     fn how_far(&self, in_doubt: bool) -> String {
         let next = self.done + 1;
         let sent = match self.done {
-            0 => "no line is sent".to_owned(),
-            done => format!("lines 1 to {done} are sent"),
+            0 => "no lines were sent".to_owned(),
+            done => format!("lines 1 to {done} were sent"),
         };
         if in_doubt {
-            format!("{sent}, line {next} perhaps, no other")
+            format!("{sent}; line {next} may have been sent, but no later line was")
         } else {
-            format!("{sent}, none from line {next} on")
+            format!("{sent}; resume from line {next}")
         }
     }
 }
 
 impl EventReporter {
-    /// Takes in one thing that happens. Cancel safe.
+    /// Handles one event or task outcome. Cancel safe.
     async fn listen(
         &mut self,
         controller: &mut Controller,
@@ -138,24 +145,25 @@ impl EventReporter {
             Some(event) = events.next() => match event {
                 Event::RateLimited { .. } => {
                     if !std::mem::replace(&mut self.slowed, true) {
-                        self.progress.suspend(|| out::note(format_args!("hearth: {SLOWED}")));
+                        self.progress.suspend(|| out::note(format_args!("hearth: {RATE_LIMIT_NOTICE}")));
                     }
                     Flow::On
                 }
                 event => controller.event(event),
             },
         };
-        self.progress.suspend(|| tell(controller))?;
+        self.progress.suspend(|| print_output(controller))?;
         Ok(flow)
     }
 }
 
-/// Drawn when a person waits: with stdout on the terminal too, the messages themselves show it.
+/// Returns a progress bar that is visible only if stderr is a terminal and stdout is not. If stdout
+/// is a terminal, the printed messages already show the progress.
 fn progress() -> ProgressBar {
     if !stderr().is_terminal() || stdout().is_terminal() {
         return ProgressBar::hidden();
     }
-    // A file has a length, so that the time left can be told.
+    // A regular file has a known length, so the remaining time can be estimated.
     let file = stdin().as_fd().try_clone_to_owned().and_then(|stdin| File::from(stdin).metadata());
     let bytes = file.ok().filter(std::fs::Metadata::is_file).map(|file| file.len());
     let (bar, template) = match bytes {
@@ -171,12 +179,12 @@ fn progress() -> ProgressBar {
     }
 }
 
-/// The lines of a text that arrives.
+/// Reads lines incrementally from a stream.
 struct Lines<R> {
     reader: BufReader<R>,
-    /// The beginning of the next line.
+    /// The bytes of the next line that have been read so far.
     begun: Vec<u8>,
-    /// Lines read.
+    /// Number of lines read.
     number: u64,
     bytes: u64,
 }
@@ -186,13 +194,13 @@ impl<R: AsyncRead + Unpin> Lines<R> {
         Self { reader: BufReader::new(reader), begun: Vec::new(), number: 0, bytes: 0 }
     }
 
-    /// The next line without its end, whether Unix or Windows wrote it. None after the last. Cancel
-    /// safe.
+    /// Returns the next line without its LF or CRLF terminator, or `None` at the end of the input.
+    /// Cancel safe.
     ///
     /// # Errors
-    /// When stdin cannot be read, or the line is not UTF-8 or longer than a message may be.
+    /// Fails if stdin cannot be read, or the line is not UTF-8 or exceeds the message size limit.
     async fn next(&mut self) -> anyhow::Result<Option<String>> {
-        // A byte order mark and an end of line are no part of the message.
+        // A byte order mark and the line terminator do not count towards the message size.
         const LINE_MAX: usize = limits::BODY_BYTES + "\u{feff}\r\n".len();
         let room = (LINE_MAX + 1).saturating_sub(self.begun.len()) as u64;
         (&mut self.reader).take(room).read_until(b'\n', &mut self.begun).await?;
@@ -204,7 +212,7 @@ impl<R: AsyncRead + Unpin> Lines<R> {
         let number = self.number + 1;
         let too_long = || {
             anyhow::anyhow!(
-                "line {number} is longer than a message may be, {} bytes",
+                "line {number} is longer than the message limit of {} bytes",
                 limits::BODY_BYTES
             )
         };
@@ -239,7 +247,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lines_are_read_as_their_writer_means_them() {
+    async fn line_endings_and_byte_order_marks_are_removed() {
         let (lines, error) = read("\u{feff}one\r\n\n\t/two  \r\nthree".as_bytes()).await;
         assert_eq!(
             (lines, error),
@@ -251,7 +259,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_line_that_is_no_message_is_refused_with_its_number() {
+    async fn an_invalid_input_line_is_rejected_with_its_number() {
         let (lines, error) = read(b"one\nbad \xff\nthree\n").await;
         assert_eq!((lines.len(), error.unwrap().as_str()), (1, "line 2 is not UTF-8"));
         for long in [limits::BODY_BYTES + 1, limits::BODY_BYTES + 2, 10 * limits::BODY_BYTES] {
@@ -266,7 +274,7 @@ mod tests {
         let mut lines = Lines::new(reader);
         for piece in ["hel", "lo\nyou"] {
             let waited = tokio::time::timeout(Duration::from_millis(1), lines.next()).await;
-            assert!(waited.is_err(), "no line has ended");
+            assert!(waited.is_err(), "no line is complete yet");
             tokio::io::AsyncWriteExt::write_all(&mut writer, piece.as_bytes()).await.unwrap();
         }
         assert_eq!(lines.next().await.unwrap().as_deref(), Some("hello"));

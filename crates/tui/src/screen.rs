@@ -1,4 +1,4 @@
-//! Full screen: keys in, frames out.
+//! Full-screen mode: the event loop that reads keys and draws frames.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -14,25 +14,26 @@ use super::controller::{Controller, Flow};
 use super::draw::{self, Scroll};
 use super::terminal::{Screen, hangup, keys};
 
-/// Events and keys that are handled before the next frame: a burst is drawn once, and a stream that
-/// does not end is still drawn.
+/// Maximum number of events or keys handled between two frames. A burst is drawn once, and an
+/// endless stream cannot prevent drawing.
 const BURST_MAX: usize = 512;
 
-/// What the user is writing and looking at.
+/// The input and scroll state of the screen.
 struct View {
     composer: Composer,
-    /// What was begun in other rooms.
+    /// Unsent drafts in other rooms.
     drafts: HashMap<ConversationId, Composer>,
     scroll: Scroll,
 }
 
-/// Talks until the user leaves.
+/// Runs until the user quits.
 ///
 /// # Errors
-/// When the terminal cannot be used or is gone, a signal ends the program, the mesh shuts the user
-/// out, or what was sent last is not acknowledged.
+/// Fails if the terminal is unusable or closed, a signal interrupts the program, the mesh rejects
+/// the user, or the final messages are not acknowledged.
 pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyhow::Result<()> {
-    // Listens first: a signal that comes while the terminal is taken would leave it so.
+    // Install the signal handlers first. Otherwise a signal could terminate the process without
+    // restoring the terminal.
     let all = [Interrupted::Interrupt, Interrupted::Terminate, Interrupted::Hangup];
     let mut interrupts = Interrupts::listen(&all)?;
     let mut screen = Screen::take()?;
@@ -52,11 +53,12 @@ pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyho
     outcome
 }
 
-/// Waits for the messages that are on their way. What failed before, the user has seen.
+/// Waits for the messages in flight. Earlier failures are cleared, because the user has already
+/// seen them.
 async fn send_rest(controller: &mut Controller, events: &mut Events) -> anyhow::Result<()> {
-    controller.forgive();
+    controller.clear_failures();
     if controller.sending() > 0 {
-        out::note("the last messages are on their way; Ctrl-C leaves without them");
+        out::note("waiting for the last messages to be sent; press Ctrl-C to quit now");
     }
     while controller.sending() > 0 {
         tokio::select! {
@@ -64,7 +66,7 @@ async fn send_rest(controller: &mut Controller, events: &mut Events) -> anyhow::
             Some(event) = events.next() => { controller.event(event); }
         }
     }
-    controller.judge()
+    controller.check_failures()
 }
 
 async fn show(
@@ -76,8 +78,8 @@ async fn show(
     let mut view =
         View { composer: Composer::new(), drafts: HashMap::new(), scroll: Scroll::default() };
     loop {
-        // The screen shows the model itself.
-        controller.model.news().for_each(drop);
+        // Discard the line-mode output, because the screen renders the model directly.
+        controller.model.output().for_each(drop);
         let View { composer, scroll, .. } = &mut view;
         screen.0.draw(|frame| *scroll = draw::draw(frame, &controller.model, composer, *scroll))?;
         if std::mem::take(&mut controller.model.bell.is_due) {
@@ -86,7 +88,7 @@ async fn show(
         if scroll.lines == 0 {
             controller.seen();
         }
-        // Nobody says that a member has stopped writing: it is over by itself.
+        // A typing indicator can expire without an event, so wake up to redraw.
         let stops_writing = controller.model.writing_until(Instant::now());
         let flow = tokio::select! {
             () = over(stops_writing) => Flow::On,
@@ -104,20 +106,20 @@ async fn show(
         match flow {
             Flow::On => {}
             Flow::Quit => return Ok(()),
-            Flow::Rejected => return controller.judge(),
+            Flow::Rejected => return controller.check_failures(),
         }
     }
 }
 
 async fn over(at: Option<Instant>) {
     match at {
-        // A little later, so that it is over then.
+        // Wake up slightly later, so that the indicator has expired.
         Some(at) => tokio::time::sleep_until((at + Duration::from_millis(1)).into()).await,
         None => std::future::pending().await,
     }
 }
 
-/// An event, and those that are there already.
+/// Handles an event and any further events that are already queued.
 fn take(event: Event, controller: &mut Controller, events: &mut Events) -> Flow {
     let mut flow = controller.event(event);
     for _ in 0..BURST_MAX {
@@ -131,10 +133,10 @@ fn take(event: Event, controller: &mut Controller, events: &mut Events) -> Flow 
 }
 
 impl View {
-    /// Handles what was typed since the last frame, until the user leaves.
+    /// Handles the input received since the last frame, stopping if the user quits.
     fn take(&mut self, burst: Vec<Input>, controller: &mut Controller) -> Flow {
-        // Characters that follow each other are inserted at once: a terminal that does not mark what
-        // is pasted sends thousands.
+        // Insert consecutive characters as one batch. A terminal without bracketed paste can send
+        // thousands of them.
         let mut typed = String::new();
         for input in burst {
             if let Input::Key(key) = &input
@@ -157,7 +159,7 @@ impl View {
                     }
                     Flow::On
                 }
-                // The next frame has the new size.
+                // A resize takes effect in the next frame.
                 _ => Flow::On,
             };
             if flow != Flow::On {
@@ -169,7 +171,8 @@ impl View {
         Flow::On
     }
 
-    /// The user has gone from a room to another: each keeps what was begun there.
+    /// Swaps the composer's contents when the user switches rooms, so that each room keeps its
+    /// draft.
     fn moved(&mut self, from: Option<ConversationId>, to: Option<ConversationId>) {
         if let (Some(from), Some(to)) = (from, to)
             && from != to
@@ -185,7 +188,7 @@ impl View {
             return;
         }
         if let Err(error) = self.composer.insert(typed) {
-            controller.model.aside(format!("not written: {error}"));
+            controller.model.aside(format!("input discarded: {error}"));
         }
     }
 
@@ -224,7 +227,7 @@ impl View {
         Flow::On
     }
 
-    /// To the next room, or the one before.
+    /// Switches to the next or previous room.
     fn turn(&mut self, controller: &mut Controller, by: isize) {
         let rooms = controller.model.rooms.len() as isize;
         if rooms > 0 {
@@ -239,7 +242,7 @@ fn open_room(controller: &Controller) -> Option<ConversationId> {
     controller.model.room().map(|room| room.id)
 }
 
-/// What a key writes.
+/// Returns the character that a key inserts, if any.
 fn character(key: &KeyEvent) -> Option<char> {
     let plain = (key.modifiers - KeyModifiers::SHIFT).is_empty();
     match key.code {

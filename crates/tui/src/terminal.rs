@@ -1,4 +1,4 @@
-//! The terminal, while the whole screen is ours.
+//! Terminal setup, input and hangup detection for full-screen mode.
 
 use std::io::{self, stdin, stdout};
 use std::os::fd::AsRawFd as _;
@@ -17,19 +17,20 @@ use ratatui::backend::CrosstermBackend;
 use ratatui::{DefaultTerminal, Terminal};
 use tokio::sync::{mpsc, oneshot};
 
-/// Keys that wait to be handled. When full, they are left in the terminal.
+/// Maximum number of queued input events. When the queue is full, further input stays in the
+/// terminal's buffer.
 const KEYS_MAX: usize = 1_024;
-/// What the runtime of Rust gives for a panic.
+/// The exit code that Rust uses for a panic.
 const PANICKED: i32 = 101;
 
-/// The whole screen. Dropped, it gives the terminal back as it was.
+/// The terminal in full-screen mode. Dropping it restores the terminal's previous state.
 pub(super) struct Screen(pub(super) DefaultTerminal);
 
 impl Screen {
-    /// Takes the terminal.
+    /// Switches the terminal to full-screen mode.
     ///
     /// # Errors
-    /// When it cannot do what a full screen needs.
+    /// Fails if the terminal does not support the required modes.
     pub(super) fn take() -> io::Result<Self> {
         let screen = Self(Terminal::new(CrosstermBackend::new(stdout()))?);
         end_on_panic();
@@ -50,13 +51,13 @@ impl Drop for Screen {
 }
 
 fn restore() {
-    // A terminal that is gone needs nothing.
+    // Ignore errors, because a closed terminal does not need restoring.
     let _ = execute!(stdout(), DisableBracketedPaste, LeaveAlternateScreen, Show);
     let _ = disable_raw_mode();
 }
 
-/// A panic in any task gives the terminal back, so that its message can be read, and ends the
-/// program: it would go on drawing into a terminal that is no longer its own.
+/// Installs a panic hook that restores the terminal, so that the panic message is readable, and
+/// exits. Otherwise the remaining tasks would keep drawing on the restored terminal.
 fn end_on_panic() {
     let before = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
@@ -66,8 +67,9 @@ fn end_on_panic() {
     }));
 }
 
-/// What is typed, pasted and resized. A thread of its own reads it: the library reads on and on once
-/// the terminal is gone (crossterm #793), and would hold up the task that has to notice that.
+/// Returns a channel of key, paste and resize events. They are read on a dedicated thread, because
+/// crossterm loops forever once the terminal is closed (crossterm #793) and would block the task
+/// that has to detect the hangup.
 pub(super) fn keys() -> mpsc::Receiver<io::Result<Event>> {
     let (out, keys) = mpsc::channel(KEYS_MAX);
     tokio::task::spawn_blocking(move || {
@@ -82,26 +84,26 @@ pub(super) fn keys() -> mpsc::Receiver<io::Result<Event>> {
     keys
 }
 
-/// Tells when the terminal is gone, also when no signal says so.
+/// Returns a receiver that completes when the terminal is closed, even if no signal is delivered.
 ///
 /// # Errors
-/// When the operating system cannot watch the terminal.
+/// Fails if the operating system cannot poll the terminal.
 pub(super) fn hangup() -> io::Result<oneshot::Receiver<()>> {
     let mut poll = Poll::new()?;
     let terminal = stdin().as_raw_fd();
     poll.registry().register(&mut SourceFd(&terminal), Token(0), Interest::READABLE)?;
-    let (tell, told) = oneshot::channel();
+    let (notify_tx, notify_rx) = oneshot::channel();
     tokio::task::spawn_blocking(move || {
         let mut events = Events::with_capacity(1);
-        // Each key is an event too; the other thread reads it.
+        // Key presses also wake the poll. The input thread reads them.
         while !events.iter().any(mio::event::Event::is_read_closed) {
             match poll.poll(&mut events, None) {
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => break,
                 _ => {}
             }
         }
-        // The chat may have ended before.
-        let _ = tell.send(());
+        // The client may already have exited.
+        let _ = notify_tx.send(());
     });
-    Ok(told)
+    Ok(notify_rx)
 }

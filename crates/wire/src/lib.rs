@@ -35,7 +35,7 @@ pub mod person;
 pub mod presence;
 pub mod receipt;
 #[cfg(feature = "schema")]
-pub mod schema;
+mod schema;
 pub mod service;
 pub mod signal;
 pub mod stream;

@@ -7,7 +7,6 @@ use std::borrow::Cow;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 
-use crate::client::request::RawEnvelope;
 use crate::ids::{ClientMsgId, ConversationId, DeviceId, UserId};
 use crate::limits;
 
@@ -42,11 +41,6 @@ pub(crate) fn require_text(schema: &mut Schema) {
     let body = schema.pointer_mut("/properties/body").expect("the content has a body");
     body["minLength"] = 1.into();
     body["description"] = "The new text, 1 to 16384 bytes of UTF-8.".into();
-}
-
-/// Adds the schema of the client frame envelope, whose type is private.
-pub fn add_client_envelope(generator: &mut SchemaGenerator) {
-    generator.subschema_for::<RawEnvelope<'_>>();
 }
 
 /// Implements an inline schema for a string id. Only requests carry its constraints.

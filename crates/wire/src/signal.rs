@@ -60,7 +60,7 @@ numbered!(Signal);
 pub struct SignalDelivery {
     /// The conversation.
     pub conversation: ConversationId,
-    /// The user.
+    /// The user who sent the signal.
     pub user: UserId,
     /// The signal.
     pub signal: Signal,

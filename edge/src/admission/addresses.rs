@@ -5,10 +5,11 @@
 //! of users may reconnect at once from behind one address.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use limits::{KeyedSemaphore, Permit};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::admission::rates::{DirectLimiter, per_second};
@@ -118,7 +119,7 @@ impl AddressLimiter {
     }
 
     fn disconnected(&self) -> MutexGuard<'_, Vec<(Instant, Permit<IpAddr>)>> {
-        self.disconnected.lock().unwrap_or_else(PoisonError::into_inner)
+        self.disconnected.lock()
     }
 }
 

@@ -4,9 +4,10 @@
 //! The limit shrinks while the edge's scheduling delay is above a target, and grows otherwise. Each
 //! rejected client gets its own retry time, spaced at the recent handshake rate.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// The scheduling delay above which the limit shrinks.
@@ -59,7 +60,7 @@ impl HandshakeLimiter {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Starts a handshake.

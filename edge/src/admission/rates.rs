@@ -11,13 +11,14 @@ pub(crate) mod regional;
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::num::NonZeroU32;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use governor::clock::{Clock, MonotonicClock};
 use governor::state::{InMemoryState, NotKeyed, keyed::HashMapStateStore};
 use governor::{NotUntil, Quota, RateLimiter};
+use parking_lot::RwLock;
 use region_cache::Charge;
 use topology::World;
 use topology::world::TenantLimits;
@@ -152,7 +153,7 @@ impl RateLimits {
     /// Applies the tenants' current limits. The buckets of a tenant are reset if its limits have
     /// changed.
     pub(crate) fn set_tenant_limits(&self, world: &World) {
-        let mut known = self.tenants.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.tenants.write();
         let buckets = world.tenants.iter().map(|tenant| {
             let kept = known.get(&tenant.id).filter(|kept| kept.people.limits == tenant.limits);
             let buckets =
@@ -169,7 +170,7 @@ impl RateLimits {
     }
 
     fn of(&self, tenant: &TenantId) -> Option<Arc<TenantBuckets>> {
-        self.tenants.read().unwrap_or_else(PoisonError::into_inner).get(tenant).cloned()
+        self.tenants.read().get(tenant).cloned()
     }
 
     pub(crate) fn limits(&self, tenant: &TenantId) -> TenantLimits {
@@ -243,7 +244,7 @@ impl RateLimits {
 
     /// Evicts the buckets that have refilled completely.
     pub(crate) fn evict_expired(&self) {
-        let tenants = self.tenants.read().unwrap_or_else(PoisonError::into_inner);
+        let tenants = self.tenants.read();
         let all: Vec<_> = tenants.values().cloned().collect();
         drop(tenants);
         for buckets in all.iter().flat_map(|tenant| [&tenant.people, &tenant.bots]) {

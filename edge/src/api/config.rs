@@ -47,7 +47,8 @@ pub(super) async fn config(
         let PublicClient { name, client_id, scopes, resource } = client;
         IssuerEntry { name, issuer, client_id, scopes, resource }
     });
-    let features = FEATURES.iter().filter(|(needs, _)| shared.env.mesh.lacking(*needs).is_none());
+    let features =
+        FEATURES.iter().filter(|(needs, _)| shared.env.mesh.node_without(*needs).is_none());
     let services = service::NAMES.iter().filter(|name| is_offered(&shared.env.mesh, name));
     Ok(JsonResponse(ConfigResponse {
         region: shared.env.region_name.clone(),

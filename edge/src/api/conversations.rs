@@ -102,7 +102,9 @@ fn check_kind(shared: &Shared, kind: ConversationKind) -> Result<(), Refused> {
         return Err(Refused::bad_request("kind must be group or channel"));
     }
     // An older node could not read a log that contains a channel.
-    if kind == ConversationKind::Channel && shared.env.mesh.lacking(Feature::Channels).is_some() {
+    if kind == ConversationKind::Channel
+        && shared.env.mesh.node_without(Feature::Channels).is_some()
+    {
         return Err(version::missing_feature(Feature::Channels).into());
     }
     Ok(())

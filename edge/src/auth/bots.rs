@@ -4,11 +4,12 @@
 //! Unlike the suspension check, this check fails closed: an outage must not revive a leaked token.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use mesh::Mesh;
+use parking_lot::Mutex;
 use shard_client::calls;
 use tokio::time::{Instant, sleep, timeout};
 use topology::World;
@@ -54,13 +55,7 @@ impl Bots {
     /// `unauthenticated` if the bot was deleted, or `home_unavailable` if its status is unknown.
     pub(super) async fn check(&self, bot: &Actor) -> Result<(), Refusal> {
         let key = (bot.tenant.clone(), bot.user.clone());
-        let entry = self
-            .known
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entry(key)
-            .or_default()
-            .clone();
+        let entry = self.known.lock().entry(key).or_default().clone();
         let mut known = entry.lock().await;
         if known.checked_at.is_none_or(|checked_at| checked_at.elapsed() >= CHECK_INTERVAL) {
             let exists = self.exists(bot).await;

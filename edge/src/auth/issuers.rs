@@ -3,12 +3,13 @@
 //! schedule of [`auth::discovery`].
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use auth::discovery::{DAY, FETCH_TIMEOUT, Metadata, Schedule, WAIT, origin};
+use auth::discovery::{DAY, FETCH_TIMEOUT, KEY_WAIT_MAX, Metadata, Schedule, origin};
 use auth::{AuthError, Claims, Jwks, Verifier};
 use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use tasks::Tasks;
 use tasks::clock::unix_ms;
 use tokio::sync::watch;
@@ -76,7 +77,7 @@ impl Issuers {
         self.discover();
     }
 
-    /// Verifies a token. If its key is unknown, waits up to [`WAIT`] for a fetch. Cancel safe.
+    /// Verifies a token. If its key is unknown, waits up to [`KEY_WAIT_MAX`] for a fetch. Cancel safe.
     pub(crate) async fn verify(
         &self,
         token: &str,
@@ -88,7 +89,7 @@ impl Issuers {
         };
         let issuer = auth::verifier::claimed_issuer(token).ok_or(error)?;
         let provider = lock(&self.discovered).get(&issuer).cloned().ok_or(error)?;
-        timeout(WAIT, provider.demand()).await.map_err(|_| AuthError::KeysUnavailable)?;
+        timeout(KEY_WAIT_MAX, provider.demand()).await.map_err(|_| AuthError::KeysUnavailable)?;
         check(&self.verifier(), token, unix_ms())
     }
 
@@ -208,5 +209,5 @@ impl Provider {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

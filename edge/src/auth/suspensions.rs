@@ -1,9 +1,10 @@
 //! The cached suspension list of each tenant.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
+use parking_lot::RwLock;
 use serde::Deserialize;
 use tokio::sync::OnceCell;
 use wire::command::Refusal;
@@ -37,7 +38,7 @@ struct Suspension {
 impl Suspensions {
     /// Looks up a tenant and marks it as used.
     pub(super) fn find(&self, tenant: &TenantId) -> Option<Arc<TenantSuspensions>> {
-        let tenants = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let tenants = self.0.read();
         let suspended = tenants.get(tenant)?;
         suspended.is_used.store(true, Ordering::Relaxed);
         Some(suspended.clone())
@@ -49,7 +50,7 @@ impl Suspensions {
         tenant: &TenantId,
         start: impl FnOnce(Arc<TenantSuspensions>),
     ) -> Arc<TenantSuspensions> {
-        let mut tenants = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tenants = self.0.write();
         let suspended = tenants.entry(tenant.clone()).or_insert_with(|| {
             let suspended = Arc::<TenantSuspensions>::default();
             start(suspended.clone());
@@ -61,7 +62,7 @@ impl Suspensions {
     /// Removes a tenant that has not been used since the previous call. Returns whether it was
     /// removed.
     pub(super) fn forget_if_unused(&self, tenant: &TenantId) -> bool {
-        let mut tenants = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tenants = self.0.write();
         let is_used =
             tenants.get(tenant).is_some_and(|it| it.is_used.swap(false, Ordering::Relaxed));
         !is_used && tenants.remove(tenant).is_some()
@@ -70,19 +71,19 @@ impl Suspensions {
 
 impl TenantSuspensions {
     pub(super) fn version(&self) -> u64 {
-        self.list.read().unwrap_or_else(PoisonError::into_inner).version
+        self.list.read().version
     }
 
     /// Replaces the list. Returns whether the new list has any entries.
     pub(super) fn replace(&self, list: List) -> bool {
         let has_users = !list.users.is_empty();
-        *self.list.write().unwrap_or_else(PoisonError::into_inner) = list;
+        *self.list.write() = list;
         has_users
     }
 
     /// Checks a user. Timed suspensions expire here, without a poll.
     pub(super) fn check(&self, user: &UserId, now_ms: u64) -> Result<(), Refusal> {
-        let list = self.list.read().unwrap_or_else(PoisonError::into_inner);
+        let list = self.list.read();
         match list.users.get(user).filter(|it| it.until_ms.is_none_or(|ms| now_ms < ms)) {
             Some(Suspension { reason, .. }) => {
                 Err(Refusal::new(ErrorCode::Forbidden, format!("you are suspended: {reason}")))

@@ -1,8 +1,9 @@
 //! Coalesces concurrent fetches of the same history page ("single flight").
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use wire::command::{Answer, Refusal};
 use wire::{ConversationId, Epoch};
@@ -42,7 +43,7 @@ pub(super) struct Page {
 
 impl Flights {
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Joins the flight for `key`. If it starts a new flight, it also returns the sender, and the

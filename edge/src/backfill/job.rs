@@ -1,6 +1,6 @@
 //! The state machine that catches one session up in one conversation.
 
-use conversation::delivery::{Place, Progress};
+use conversation::delivery::{ChangePosition, Progress};
 use tokio::time::Instant;
 use wire::client::request::SyncAfter;
 use wire::command::Query;
@@ -19,7 +19,7 @@ pub(super) struct Job {
     /// The session's position. Valid once the session is paused.
     pub(super) progress: Progress,
     /// The session's position when a `sync` paused it.
-    pub(super) live_until: Place,
+    pub(super) live_until: ChangePosition,
     /// The numbers of the `sync` frames that wait for this job.
     pub(super) syncs: Vec<u64>,
     /// Whether an outbox overflow, not a client request, started the job.
@@ -44,7 +44,7 @@ pub(super) enum Step {
 }
 
 impl Job {
-    pub(super) fn have(&self) -> Place {
+    pub(super) fn have(&self) -> ChangePosition {
         self.progress.have()
     }
 
@@ -68,7 +68,7 @@ impl Job {
 
     /// Returns the range to fetch, if other sessions could share it.
     pub(super) fn gap(&self) -> Option<Gap> {
-        let Place { ver, .. } = self.have();
+        let ChangePosition { ver, .. } = self.have();
         match self.step {
             Step::Probe { .. } | Step::Await { .. } => None,
             Step::Messages { after } => Some(Gap::Messages { after, at_ver: ver }),
@@ -78,7 +78,11 @@ impl Job {
 
     /// Starts a `sync` for a session that is paused at `have` and whose client is at `after`. If
     /// too much is missing, returns the position that the client must reset to.
-    pub(super) fn begin(&mut self, after: SyncAfter, have: Place) -> Option<Place> {
+    pub(super) fn begin(
+        &mut self,
+        after: SyncAfter,
+        have: ChangePosition,
+    ) -> Option<ChangePosition> {
         self.live_until = have;
         self.progress = Progress::from(have);
         match after {
@@ -93,7 +97,7 @@ impl Job {
                     return Some(have);
                 }
                 // The `seq` at that version is unknown until the next message arrives.
-                self.progress = Progress::from(Place { ver: after.min(have.ver), seq: 0 });
+                self.progress = Progress::from(ChangePosition { ver: after.min(have.ver), seq: 0 });
                 None
             }
         }
@@ -104,16 +108,16 @@ impl Job {
     /// message.
     pub(super) fn seq_max(&self) -> u64 {
         match self.have() {
-            Place { ver, seq: 0 } => ver.saturating_sub(1),
-            Place { seq, .. } => seq,
+            ChangePosition { ver, seq: 0 } => ver.saturating_sub(1),
+            ChangePosition { seq, .. } => seq,
         }
     }
 
     /// Returns whether the message at `sent` precedes the changes.
-    pub(super) fn is_before_changes(&self, sent: Place) -> bool {
+    pub(super) fn is_before_changes(&self, sent: ChangePosition) -> bool {
         match self.have() {
-            Place { ver, seq: 0 } => sent.ver <= ver,
-            Place { seq, .. } => sent.seq <= seq,
+            ChangePosition { ver, seq: 0 } => sent.ver <= ver,
+            ChangePosition { seq, .. } => sent.seq <= seq,
         }
     }
 
@@ -124,7 +128,7 @@ impl Job {
     }
 
     /// Handles another `sync` of the same conversation. Returns the same as [`Job::begin`].
-    pub(super) fn restart(&mut self, after: SyncAfter) -> Option<Place> {
+    pub(super) fn restart(&mut self, after: SyncAfter) -> Option<ChangePosition> {
         match (self.step, after) {
             (Step::Probe { .. }, _) => self.step = Step::Probe { after },
             (Step::Await { .. }, _) => self.step = Step::Await { after },
@@ -145,7 +149,7 @@ impl Job {
 mod tests {
     use super::*;
 
-    fn job(step: Step, have: Place) -> Job {
+    fn job(step: Step, have: ChangePosition) -> Job {
         Job {
             generation: 1,
             step,
@@ -160,18 +164,21 @@ mod tests {
 
     #[test]
     fn a_sync_by_seq_during_the_backfill_of_a_join_skips_no_message() {
-        let mut job = job(Step::Changes, Place { ver: 9, seq: 0 });
+        let mut job = job(Step::Changes, ChangePosition { ver: 9, seq: 0 });
         assert_eq!(job.restart(SyncAfter::Seq(3)), None);
         assert_eq!(job.step, Step::Messages { after: 3 });
-        assert!(job.is_before_changes(Place { ver: 9, seq: 5 }));
-        assert!(!job.is_before_changes(Place { ver: 11, seq: 6 }), "it is delivered as a change");
+        assert!(job.is_before_changes(ChangePosition { ver: 9, seq: 5 }));
+        assert!(
+            !job.is_before_changes(ChangePosition { ver: 11, seq: 6 }),
+            "it is delivered as a change"
+        );
         job.continue_after(job.seq_max());
         assert_eq!((job.step, job.have().ver), (Step::Changes, 9));
     }
 
     #[test]
     fn a_second_sync_restarts_the_messages_and_keeps_the_change_position() {
-        let mut job = job(Step::Changes, Place { ver: 9, seq: 7 });
+        let mut job = job(Step::Changes, ChangePosition { ver: 9, seq: 7 });
         for (after, step) in
             [(3, Step::Messages { after: 3 }), (7, Step::Changes), (0, Step::Messages { after: 0 })]
         {
@@ -182,8 +189,8 @@ mod tests {
 
     #[test]
     fn a_sync_by_ver_sends_every_change_or_returns_a_reset_position() {
-        let mut job = job(Step::Await { after: SyncAfter::Ver(5) }, Place::default());
-        let have = Place { ver: 5 + SYNC_CHANGES, seq: 900 };
+        let mut job = job(Step::Await { after: SyncAfter::Ver(5) }, ChangePosition::default());
+        let have = ChangePosition { ver: 5 + SYNC_CHANGES, seq: 900 };
         assert_eq!(job.begin(SyncAfter::Ver(5), have), None);
         assert_eq!((job.step, job.have().ver), (Step::Changes, 5));
         assert_eq!(job.begin(SyncAfter::Ver(4), have), Some(have));

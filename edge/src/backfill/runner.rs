@@ -6,7 +6,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use conversation::delivery::{
-    Delivered, Pause, Place, Progress, Pushed, Rejoined, Settling, StartAt,
+    ChangePosition, Delivered, Pause, Progress, Pushed, Rejoined, Settling, StartAt,
 };
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -155,7 +155,7 @@ impl Runner {
             generation: self.next,
             step,
             progress: Progress::default(),
-            live_until: Place::default(),
+            live_until: ChangePosition::default(),
             syncs,
             slow: false,
             probed: false,
@@ -324,7 +324,7 @@ impl Runner {
         let is_removed = event.removes(&self.session.actor.user);
         if advances {
             let seq = event.seqs().map_or(job.have().seq, |seqs| seqs.after);
-            job.progress.brought(Place { ver: event.ver(), seq }, event.epoch());
+            job.progress.brought(ChangePosition { ver: event.ver(), seq }, event.epoch());
         }
         self.backfills.dispatcher.apply(effects);
         if !is_removed {
@@ -490,6 +490,6 @@ fn not_a_member() -> Refusal {
 }
 
 /// Returns the position of a message, or `None` for other changes.
-fn place(change: &wire::change::Change) -> Option<Place> {
-    change.event.message().map(|message| Place { ver: change.ver, seq: message.seq })
+fn place(change: &wire::change::Change) -> Option<ChangePosition> {
+    change.event.message().map(|message| ChangePosition { ver: change.ver, seq: message.seq })
 }

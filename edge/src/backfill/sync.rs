@@ -1,6 +1,6 @@
 //! Builds the responses to a `sync` frame.
 
-use conversation::delivery::Place;
+use conversation::delivery::ChangePosition;
 use wire::ConversationId;
 use wire::client::event::{SyncDonePayload, SyncResetPayload};
 
@@ -38,7 +38,10 @@ impl Sync {
 
 /// Builds a `sync.reset` frame with the position to continue from, for a client that is too far
 /// behind.
-pub(super) fn reset(conversation: ConversationId, Place { ver, seq: head_seq }: Place) -> Queued {
+pub(super) fn reset(
+    conversation: ConversationId,
+    ChangePosition { ver, seq: head_seq }: ChangePosition,
+) -> Queued {
     let payload = SyncResetPayload { head_seq, ver };
     let frame = frame::notice("sync.reset", Some(conversation.to_string()), payload);
     Queued { conversation: None, seq: 0, frame }

@@ -1,10 +1,10 @@
 //! The queue of requests for a session's backfill task.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-use conversation::delivery::Place;
+use conversation::delivery::ChangePosition;
+use parking_lot::{Mutex, MutexGuard};
 use wire::ConversationId;
 use wire::client::request::SyncAfter;
 
@@ -13,7 +13,7 @@ pub(crate) enum BackfillRequest {
     /// The session was taken off the live feed of a conversation, and has everything up to `have`.
     Behind {
         conversation: ConversationId,
-        have: Place,
+        have: ChangePosition,
         /// Whether the cause was an outbox overflow.
         slow: bool,
     },
@@ -43,7 +43,7 @@ struct Queue {
 
 impl BackfillQueue {
     fn lock(&self) -> MutexGuard<'_, Option<Box<Queue>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds a request. Returns true if no task is running, in which case the caller must start one.

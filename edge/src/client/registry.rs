@@ -1,8 +1,10 @@
 //! The open sessions of this edge.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::Session;
 
@@ -16,8 +18,8 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    fn stripe(&self, at: usize) -> std::sync::MutexGuard<'_, HashMap<u64, Arc<Session>>> {
-        self.stripes[at % STRIPES].lock().unwrap_or_else(PoisonError::into_inner)
+    fn stripe(&self, at: usize) -> parking_lot::MutexGuard<'_, HashMap<u64, Arc<Session>>> {
+        self.stripes[at % STRIPES].lock()
     }
 
     pub(crate) fn insert(&self, session: &Arc<Session>) {

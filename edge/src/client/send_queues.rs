@@ -4,8 +4,8 @@
 //! on pending requests bounds the queues.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use wire::ConversationId;
 use wire::command::{Answer, Refusal, UserCommand};
 
@@ -49,6 +49,6 @@ impl SendQueues {
     }
 
     fn queues(&self) -> MutexGuard<'_, BTreeMap<ConversationId, VecDeque<QueuedCommand>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conversation::delivery::Place;
+use conversation::delivery::ChangePosition;
 use wire::signal::SignalDelivery;
 use wire::{ConversationId, TenantId, UserId};
 
@@ -28,7 +28,7 @@ pub(crate) struct Effects {
 pub(crate) struct Backfill {
     pub(crate) session: Arc<Session>,
     pub(crate) conversation: ConversationId,
-    pub(crate) have: Place,
+    pub(crate) have: ChangePosition,
     /// Whether the cause was an outbox overflow.
     pub(crate) slow: bool,
 }

@@ -1,7 +1,7 @@
 //! Tracks how far this edge's users have seen a conversation, so that reads are consistent with the
 //! live feed.
 
-use conversation::delivery::Place;
+use conversation::delivery::ChangePosition;
 use wire::ConversationId;
 use wire::command::Actor;
 use wire::stream::AsOf;
@@ -24,7 +24,7 @@ impl Interest {
         let is_theirs = |Recipient { session, .. }: &Recipient| {
             (&session.actor.tenant, &session.actor.user) == (&user.tenant, &user.user)
         };
-        let (Place { ver, seq }, epoch) = entry.watched.seen_by(is_theirs)?;
+        let (ChangePosition { ver, seq }, epoch) = entry.watched.seen_by(is_theirs)?;
         (entry.shown_ver <= ver).then_some(AsOf { ver, seq, epoch })
     }
 }

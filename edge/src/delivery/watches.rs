@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use conversation::delivery::Question;
+use conversation::delivery::WatchRequest;
 use wire::ConversationId;
 use wire::stream::ToOwner;
 
@@ -40,7 +40,7 @@ impl Watches for Interest {
             // Watches have odd request IDs; commands and queries have even ones.
             let rid = self.next_rid * 2 + 1;
             self.next_rid += 1;
-            let Question { after_ver, after_epoch, users, more } =
+            let WatchRequest { after_ver, after_epoch, users, more } =
                 entry.watched.ask(rid, USERS_PER_WATCH);
             self.pending.insert(rid, conversation);
             let relayed = entry.source == Source::Relay;

@@ -1,8 +1,9 @@
 //! TLS 1.3 and 1.2 termination for the client port.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use rustls::crypto::ring::default_provider;
 use rustls::server::NoServerSessionStorage;
 use rustls::{HandshakeKind, ServerConfig, version};
@@ -38,7 +39,7 @@ pub struct Tls {
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// The PEM text contains no valid certificate.
-    #[error("no certificate in PEM")]
+    #[error("no PEM certificate found")]
     Certificate,
     /// The PEM text contains no valid private key.
     #[error("no private key in PEM")]
@@ -120,7 +121,7 @@ impl TlsTerminator {
     /// Replaces the configuration for new handshakes.
     pub(crate) fn renew(&self, tls: Tls) {
         tls.report_expiry();
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = tls;
+        *self.0.write() = tls;
     }
 
     /// Performs a handshake. Returns `None` if it fails or times out. Failures are common on a
@@ -130,7 +131,7 @@ impl TlsTerminator {
         stream: net::Stream,
         timeout: Duration,
     ) -> Option<(net::Stream, HttpVersion)> {
-        let config = self.0.read().unwrap_or_else(PoisonError::into_inner).config.clone();
+        let config = self.0.read().config.clone();
         let accepting = TlsAcceptor::from(config)
             .accept_with(stream, |connection| connection.set_buffer_limit(Some(SEND_BYTES_MAX)));
         let (outcome, stream) = match tokio::time::timeout(timeout, accepting).await {

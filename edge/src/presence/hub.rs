@@ -5,12 +5,13 @@
 //! the users that its edges watch. [`Hub`] decides which streams get each update.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use conversation::presence::hub::{News, StreamId};
+use conversation::presence::hub::{PresenceBatch, StreamId};
 use conversation::presence::{Hub, Presence, Privacy, Subscription};
 use mesh::{Channel, Mesh, Receiver, Sender};
+use parking_lot::{Mutex, MutexGuard};
 use tasks::Tasks;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -67,7 +68,7 @@ impl HubService {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Modifies the state and wakes the affected streams.
@@ -157,12 +158,12 @@ impl HubService {
         interval: Duration,
     ) {
         loop {
-            let news = self.lock().hub.news(stream, PRESENCE_USERS_PER_FRAME);
-            if news == News::default() {
+            let updates = self.lock().hub.updates(stream, PRESENCE_USERS_PER_FRAME);
+            if updates == PresenceBatch::default() {
                 writer.notified().await;
                 continue;
             }
-            let News { users, privacy } = news;
+            let PresenceBatch { users, privacy } = updates;
             let frame = FromPresenceHub::Changed { users, privacy };
             if sender.send(frame.to_bytes()).await.is_err() {
                 return;
@@ -190,16 +191,16 @@ impl HubService {
             ToPresenceHub::Update { users, is_all, privacy } => {
                 // Apply the privacy settings before the presence is published.
                 for (at, privacy) in privacy {
-                    let told = users.get(at as usize).filter(|_| is_local);
-                    if let Some((user, _)) = told.filter(|(user, _)| may_know(&user.0)) {
+                    let local_entry = users.get(at as usize).filter(|_| is_local);
+                    if let Some((user, _)) = local_entry.filter(|(user, _)| may_know(&user.0)) {
                         state.hub.allow(user, privacy);
                     }
                 }
                 for (user, presence) in users.into_iter().filter(|(user, _)| may_know(&user.0)) {
-                    state.hub.tell(stream, user, presence);
+                    state.hub.report_local(stream, user, presence);
                 }
                 if is_all && !keeps_stale_presence() {
-                    state.hub.told_all(stream);
+                    state.hub.complete_snapshot(stream);
                 }
             }
             ToPresenceHub::Watch { users } => {
@@ -310,7 +311,7 @@ impl link::HubClient for RemoteRegion {
             }
             for (number, presence) in users {
                 if let Some(user) = subscription.user(number) {
-                    state.hub.hear(self.region, user, presence);
+                    state.hub.report_remote(self.region, user, presence);
                 }
             }
         });

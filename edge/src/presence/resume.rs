@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use auth::{RESUME_TTL_S, ResumeTicket};
 use conversation::presence::TenantUser;
-use conversation::presence::devices::COME_MS;
+use conversation::presence::devices::ARRIVAL_DELAY_MS;
 use tasks::clock::unix_ms;
 use wire::presence::DevicePresence;
 use wire::{TenantId, UserId};
@@ -75,7 +75,8 @@ impl Presences {
         if !resuming.has_set_state {
             // If the previous state is unknown, give the device as long as a new one to set its
             // status.
-            let due_ms = now_ms + if device == DevicePresence::default() { COME_MS } else { 0 };
+            let due_ms =
+                now_ms + if device == DevicePresence::default() { ARRIVAL_DELAY_MS } else { 0 };
             state.devices.set(&user, session.number, device.state, (due_ms, unix_ms()));
         }
         let watched = state.watchers.requested_by(session.number);

@@ -2,9 +2,9 @@
 //! assumed to be in the shard encoded in their ID.
 
 use std::collections::HashMap;
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use conversation::moving::supersedes;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use topology::World;
 use wire::change::Home;
 use wire::{ConversationId, ShardId};
@@ -48,10 +48,10 @@ impl Homes {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, HashMap<ConversationId, Home>> {
-        self.moved.read().unwrap_or_else(PoisonError::into_inner)
+        self.moved.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, HashMap<ConversationId, Home>> {
-        self.moved.write().unwrap_or_else(PoisonError::into_inner)
+        self.moved.write()
     }
 }

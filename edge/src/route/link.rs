@@ -6,13 +6,14 @@
 //! epoch. When a stream ends, unanswered requests are resent and every conversation is watched
 //! again from its last delivered change. The owner deduplicates the requests.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use limits::overload::Work;
 use mesh::{Mesh, Receiver, Sender};
+use parking_lot::{Mutex, MutexGuard};
 use shard_client::{OwnerView, connect};
 use tasks::Backoff;
 use tokio::sync::{Notify, watch};
@@ -70,7 +71,7 @@ impl<F: Feed> Link<F> {
     }
 
     pub(super) fn requests(&self) -> MutexGuard<'_, Requests> {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
+        self.requests.lock()
     }
 
     /// Completes a request with the owner's response.
@@ -92,7 +93,7 @@ impl<F: Feed> Link<F> {
 
     /// Runs `work` on the watches, then wakes the writers that have frames to send.
     pub(crate) fn interest<T>(&self, work: impl FnOnce(&mut F::Watches) -> T) -> T {
-        let mut interest = self.interest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut interest = self.interest.lock();
         let result = work(&mut interest);
         let (to_owner, to_relay) = (interest.has_frames(), interest.has_frames_to_relay());
         drop(interest);
@@ -106,7 +107,7 @@ impl<F: Feed> Link<F> {
     }
 
     pub(super) fn signals(&self) -> MutexGuard<'_, Outgoing> {
-        self.signals.lock().unwrap_or_else(PoisonError::into_inner)
+        self.signals.lock()
     }
 
     /// Wakes the writer.
@@ -125,12 +126,12 @@ impl<F: Feed> Link<F> {
     }
 
     fn owner(&self) -> Option<NodeId> {
-        self.owner.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.owner.lock().clone()
     }
 
     fn set_owner(&self, owner: Option<NodeId>) {
         self.has_answered.store(false, Relaxed);
-        *self.owner.lock().unwrap_or_else(PoisonError::into_inner) = owner;
+        *self.owner.lock() = owner;
     }
 
     /// Returns whether a stream should be open. Pending unwatches do not count. This must not wake
@@ -140,7 +141,7 @@ impl<F: Feed> Link<F> {
     }
 
     fn watched(&self) -> usize {
-        self.interest.lock().unwrap_or_else(PoisonError::into_inner).len()
+        self.interest.lock().len()
     }
 
     /// Fails the requests whose deadline has passed.
@@ -376,7 +377,7 @@ mod tests {
             n: 0,
         };
         let link = Link::<Dispatcher>::new(shard, "eu-west".into(), 8);
-        *link.interest.lock().unwrap() = Interest::to_unwatch(shard);
+        *link.interest.lock() = Interest::to_unwatch(shard);
         assert!(!link.is_needed());
         assert_eq!(link.status().watched, 0);
         assert!(

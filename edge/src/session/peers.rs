@@ -71,7 +71,7 @@ async fn answer(sessions: Arc<Sessions>, peer: NodeId, channel: Channel) {
             Ok(NodeRequest::Unknown(unknown)) if unknown.is_skippable() => continue,
             Ok(NodeRequest::Unknown(unknown)) => NodeReply::Unsupported { kind: unknown.kind },
             Err(error) => {
-                tracing::warn!(%peer, %error, "malformed frame, closing a control channel");
+                tracing::warn!(%peer, %error, "malformed frame, closing the control channel");
                 return;
             }
         };

@@ -13,12 +13,13 @@ pub(crate) mod poll;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use conversation::delivery::Settling;
 use conversation::delivery::cursor::{CLOCKS_DIFFER_MS, ChangeAt, Cursor, Tracker};
+use parking_lot::Mutex;
 use serde::Deserialize;
 use tasks::clock::unix_ms;
 use tokio::sync::OwnedSemaphorePermit;
@@ -124,7 +125,7 @@ impl Reader {
         let progress = Arc::new(Mutex::new((BTreeMap::<ConversationId, Membership>::new(), None)));
         let recorded = progress.clone();
         let on_progress = move |progress| {
-            let (memberships, own) = &mut *recorded.lock().unwrap_or_else(PoisonError::into_inner);
+            let (memberships, own) = &mut *recorded.lock();
             match progress {
                 AttachProgress::Member { conversation, at_ver } => {
                     memberships.entry(conversation).or_default().at_ver = at_ver;
@@ -140,8 +141,7 @@ impl Reader {
             open.shared.presences.set(&open.session, choice.into());
         }
         // Responses that arrive after this point are ignored.
-        let (memberships, own) =
-            std::mem::take(&mut *progress.lock().unwrap_or_else(PoisonError::into_inner));
+        let (memberships, own) = std::mem::take(&mut *progress.lock());
         let Some(own) = own else {
             let detail = "the user's home is not responding; retry later";
             return Err(Refused::new(ErrorCode::HomeUnavailable, detail));

@@ -1,4 +1,4 @@
-//! Admission: which sessions get in and stay, and how an edge drains.
+//! Admission of sessions, their lifetime, and draining an edge.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::harness::{Harness, now_ms, tenant, until, user};
 use crate::socket::{Client, http, raw};
 
 #[tokio::test]
-async fn a_token_comes_as_bearer_or_as_a_subprotocol_and_never_in_the_url() {
+async fn a_token_is_accepted_as_bearer_or_subprotocol_but_not_in_the_url() {
     let harness = Harness::start().await;
     let (edge, token) = (harness.edge.local_addr(), harness.token("ann"));
     assert_eq!(Client::open(edge, &token).await.unwrap().protocol, None);
@@ -25,7 +25,7 @@ async fn a_token_comes_as_bearer_or_as_a_subprotocol_and_never_in_the_url() {
 }
 
 #[tokio::test]
-async fn a_bad_token_is_refused_before_the_upgrade_with_its_code() {
+async fn an_invalid_token_is_rejected_with_its_code_before_the_upgrade() {
     let harness = Harness::start().await;
     let edge = harness.edge.local_addr();
     let good = harness.token("ann");
@@ -48,7 +48,7 @@ async fn a_bad_token_is_refused_before_the_upgrade_with_its_code() {
 }
 
 #[tokio::test]
-async fn a_stream_token_opens_a_stream_and_nothing_else() {
+async fn a_stream_token_can_only_open_a_stream() {
     let harness = Harness::start().await;
     let edge = harness.edge.local_addr();
     let token = harness.token("ann");
@@ -60,7 +60,11 @@ async fn a_stream_token_opens_a_stream_and_nothing_else() {
     let mut client = Client::open(edge, stream_token).await.unwrap();
     assert_eq!(client.next_of("hello").await["payload"]["device_id"], "phone-1");
     let again = Client::open(edge, stream_token).await.err().expect("a refusal");
-    assert_eq!((again.status, &again.body["code"]), (401, &json!("unauthenticated")), "good once");
+    assert_eq!(
+        (again.status, &again.body["code"]),
+        (401, &json!("unauthenticated")),
+        "a stream token is single-use"
+    );
     let refused = http(edge, "GET", "/v1/inbox", Some(stream_token), "").await;
     assert_eq!((refused.status, &refused.body["code"]), (403, &json!("forbidden")));
     let empty = http(edge, "POST", "/v1/ws/token", Some(&token), "").await;
@@ -70,7 +74,7 @@ async fn a_stream_token_opens_a_stream_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_session_ends_with_its_token() {
+async fn a_session_ends_when_its_token_expires() {
     let harness = Harness::start().await;
     let mut client =
         Client::open(harness.edge.local_addr(), &harness.token_of("demo", "ann", 5)).await.unwrap();
@@ -79,7 +83,7 @@ async fn a_session_ends_with_its_token() {
 }
 
 #[tokio::test]
-async fn a_session_from_a_stream_token_outlives_that_token_and_ends_with_the_identity() {
+async fn a_session_outlives_its_stream_token_but_not_its_identity_token() {
     let stream_token = Duration::from_secs(4);
     let harness = Harness::with(Limits { stream_token, ..Limits::default() }).await;
     let edge = harness.edge.local_addr();
@@ -101,7 +105,7 @@ async fn a_session_from_a_stream_token_outlives_that_token_and_ends_with_the_ide
 }
 
 #[tokio::test]
-async fn an_edge_outside_the_zone_names_those_inside() {
+async fn an_edge_outside_the_zone_returns_the_edges_inside_it() {
     let harness = Harness::start().await;
     let edge = harness.edge.local_addr();
     let token = harness.token_of("pinned", "ann", 60);
@@ -113,7 +117,7 @@ async fn an_edge_outside_the_zone_names_those_inside() {
 }
 
 #[tokio::test]
-async fn a_full_edge_says_when_to_come_back() {
+async fn a_full_edge_returns_retry_after() {
     let harness = Harness::with(Limits { sessions: 1, ..Limits::default() }).await;
     let _ann = harness.session("ann").await;
     let refused = Client::open(harness.edge.local_addr(), &harness.token("bob"))
@@ -125,7 +129,7 @@ async fn a_full_edge_says_when_to_come_back() {
 }
 
 #[tokio::test]
-async fn a_plain_request_is_told_to_upgrade() {
+async fn a_plain_request_for_a_stream_gets_upgrade_required() {
     let harness = Harness::start().await;
     let answer =
         http(harness.edge.local_addr(), "GET", "/v1/stream", Some(&harness.token("ann")), "").await;
@@ -133,7 +137,7 @@ async fn a_plain_request_is_told_to_upgrade() {
 }
 
 #[tokio::test]
-async fn a_draining_edge_sends_everyone_elsewhere() {
+async fn a_draining_edge_sends_all_clients_to_other_edges() {
     let harness = Harness::start().await;
     let edge = harness.edge.local_addr();
     let token = harness.token("ann");
@@ -164,21 +168,21 @@ async fn a_draining_edge_sends_everyone_elsewhere() {
     harness.session("ann").await;
 }
 
-/// When exactly, `session::state` tests on a clock of its own.
+/// The exact timing is tested in `session::state` with a simulated clock.
 #[tokio::test]
-async fn a_client_without_a_sign_of_life_is_closed() {
+async fn an_unresponsive_client_is_disconnected() {
     let harness =
         Harness::with(Limits { heartbeat: Duration::from_secs(2), ..Limits::default() }).await;
     let mut lively = harness.session("ann").await;
     let mut dead = harness.session("bob").await;
     let answering = tokio::spawn(async move { lively.closed().await });
-    until("the silent one is gone", || harness.edge.status().sessions == 1).await;
+    until("the unresponsive session has closed", || harness.edge.status().sessions == 1).await;
     assert_eq!(dead.closed().await, Some(4008));
-    assert!(!answering.is_finished(), "a client that answers pings stays");
+    assert!(!answering.is_finished(), "a client that answers pings stays connected");
 }
 
 #[tokio::test]
-async fn silent_and_broken_connections_hold_no_place() {
+async fn silent_and_malformed_connections_do_not_exhaust_the_connection_limit() {
     let limits = Limits {
         http_head: Duration::from_millis(300),
         http_read: Duration::from_millis(300),
@@ -207,11 +211,11 @@ async fn an_edge_that_stops_leaves_nothing_running() {
     harness.edge.stop(Duration::from_secs(5)).await;
     ann.next_of("goaway").await;
     assert_eq!(ann.closed().await, Some(1001));
-    until("nobody listens", || harness.edge.status().sessions == 0).await;
+    until("all sessions have closed", || harness.edge.status().sessions == 0).await;
 }
 
 #[tokio::test]
-async fn an_edge_that_is_told_other_keys_lets_their_users_in_and_ends_the_sessions_of_the_old() {
+async fn replacing_keys_accepts_new_tokens_and_ends_sessions_of_the_old_keys() {
     let harness = Harness::start().await;
     let (edge, old) = (harness.edge.local_addr(), harness.token("ann"));
     let mut before = harness.session("ann").await;
@@ -233,19 +237,19 @@ async fn an_edge_that_is_told_other_keys_lets_their_users_in_and_ends_the_sessio
     after.next_of("hello").await;
     assert_eq!(before.closed().await, Some(4001));
     let refused = Client::open(edge, &early).await.err().expect("a refusal");
-    assert_eq!(refused.status, 401, "its stream tokens end with a key");
+    assert_eq!(refused.status, 401, "removing a key invalidates the stream tokens derived from it");
     after.send(json!({"id": "p", "type": "ping"})).await;
     assert_eq!(after.next_of("pong").await["re"], "p");
 }
 
 #[tokio::test]
-async fn a_session_has_a_longest_life_and_an_operator_may_end_it_before() {
+async fn a_session_has_a_maximum_lifetime_and_an_operator_can_end_it_earlier() {
     let harness =
         Harness::with(Limits { session: Duration::from_secs(2), ..Limits::default() }).await;
     assert_eq!(
         harness.session("ann").await.closed().await,
         Some(4001),
-        "its token is good for long"
+        "the session ends although its token is still valid"
     );
 
     let harness = Harness::start().await;

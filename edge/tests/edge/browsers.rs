@@ -1,4 +1,4 @@
-//! HTTP as browsers and proxies expect it.
+//! HTTP behavior that browsers and proxies depend on.
 
 use serde_json::json;
 
@@ -18,7 +18,7 @@ async fn request(harness: &Harness, method: &str, path: &str, headers: &str) -> 
 }
 
 #[tokio::test]
-async fn preflights_are_answered_on_every_path_before_any_token() {
+async fn preflights_are_answered_on_every_path_without_a_token() {
     let harness = Harness::start().await;
     let asks = "host: x\r\naccess-control-request-method: PATCH\r\n\
                 access-control-request-headers: authorization,content-type\r\n";
@@ -37,7 +37,7 @@ async fn preflights_are_answered_on_every_path_before_any_token() {
 }
 
 #[tokio::test]
-async fn a_page_may_read_every_status_if_its_origin_may() {
+async fn every_status_has_cors_headers_for_allowed_origins_only() {
     let harness = Harness::start().await;
     let token = harness.token("ann");
     for (path, authorization, status) in [
@@ -63,7 +63,7 @@ async fn a_page_may_read_every_status_if_its_origin_may() {
 }
 
 #[tokio::test]
-async fn a_stream_is_opened_by_pages_of_the_same_origins_only() {
+async fn only_allowed_origins_can_open_a_stream() {
     let harness = Harness::start().await;
     let edge = harness.edge.local_addr();
     let offer = format!("hearth.v1, hearth.token.{}", harness.token("ann"));
@@ -75,7 +75,7 @@ async fn a_stream_is_opened_by_pages_of_the_same_origins_only() {
 }
 
 #[tokio::test]
-async fn a_request_names_one_host() {
+async fn a_request_needs_exactly_one_host_header() {
     let harness = Harness::start().await;
     for (headers, status) in [
         ("host: x\r\n", 404),
@@ -88,11 +88,11 @@ async fn a_request_names_one_host() {
         assert_eq!(answer.status, status, "{headers:?}");
     }
     let old = raw(harness.edge.local_addr(), b"GET /nowhere HTTP/1.0\r\n\r\n").await;
-    assert_eq!(old.status, 404, "HTTP/1.0 needs none");
+    assert_eq!(old.status, 404, "HTTP/1.0 does not require a host header");
 }
 
 #[tokio::test]
-async fn a_head_is_a_get_without_its_body_and_a_wrong_method_names_the_right_ones() {
+async fn head_omits_the_body_and_a_wrong_method_lists_the_allowed_ones() {
     let harness = Harness::start().await;
     let edge = harness.edge.local_addr();
     let token = harness.token("ann");
@@ -107,7 +107,7 @@ async fn a_head_is_a_get_without_its_body_and_a_wrong_method_names_the_right_one
 }
 
 #[tokio::test]
-async fn a_parameter_that_a_path_does_not_know_is_refused() {
+async fn unknown_query_parameters_are_rejected() {
     let harness = Harness::start().await;
     let edge = harness.edge.local_addr();
     let token = harness.token("ann");
@@ -128,11 +128,11 @@ async fn a_parameter_that_a_path_does_not_know_is_refused() {
         assert_eq!((answer.status, &answer.body["code"]), (400, &json!("bad_request")), "{path}");
     }
     let asked = harness.owner.homes().queries.len();
-    assert_eq!(asked, 0, "no home was asked");
+    assert_eq!(asked, 0, "no request reached an owner");
 }
 
 #[tokio::test]
-async fn a_stream_wants_a_handshake_of_its_version_and_a_key() {
+async fn a_websocket_handshake_needs_the_right_version_and_a_valid_key() {
     let harness = Harness::start().await;
     let token = harness.token("ann");
     let asks = |version: &str, key: &str| {

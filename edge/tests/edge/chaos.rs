@@ -1,6 +1,6 @@
-//! Everything at once, by a seed: streams that end, feeds that are lost, clients that come, go, lag
-//! and sync, members who are put out and back in. Whatever happens, each client sees every message
-//! once and in order.
+//! Seeded random tests that combine all faults: broken streams, dropped feed entries, clients that
+//! connect, disconnect, lag and sync, and members who are removed and added again. Each client must
+//! still receive every message once and in order.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -18,14 +18,14 @@ const CLIENTS: usize = 8;
 fn limits() -> Limits {
     Limits {
         outbox_events: 8,
-        // Nothing live is written before the client has said where it stands.
+        // Hold back live events until the client has sent its position.
         settle: Duration::from_secs(30),
         linger: Duration::from_millis(20),
         ..Limits::default()
     }
 }
 
-/// Reads one user's stream across many sessions until the last message.
+/// Reads a user's events across many sessions until the last message arrives.
 async fn follow(harness: &Harness, user: &str, tea: ConversationId, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     let mut last = 0;
@@ -79,12 +79,12 @@ async fn weather(harness: &Harness, tea: ConversationId, seed: u64) {
         tokio::time::sleep(Duration::from_millis(random.random_range(0..6))).await;
     }
     harness.owner.homes().forgetful = false;
-    // Something must tell of a hole at the very end.
+    // A gap at the very end is only detected when another message follows.
     harness.send_message("ann", tea, "last", "last");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whatever_happens_every_client_sees_every_message_once_and_in_order() {
+async fn every_client_receives_every_message_once_and_in_order_under_random_faults() {
     let seed = crate::harness::now_ms();
     println!("seed {seed}");
     let harness = Arc::new(Harness::with(limits()).await);
@@ -100,13 +100,13 @@ async fn whatever_happens_every_client_sees_every_message_once_and_in_order() {
     for follower in followers {
         tokio::time::timeout(TIMEOUT, follower)
             .await
-            .unwrap_or_else(|_| panic!("seed {seed}: not all arrived"))
+            .unwrap_or_else(|_| panic!("seed {seed}: not all messages arrived"))
             .unwrap();
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_comes_and_goes_gets_exactly_what_was_said_while_he_was_in() {
+async fn a_user_receives_exactly_the_messages_sent_while_a_member() {
     let seed = crate::harness::now_ms();
     println!("seed {seed}");
     let harness = Arc::new(Harness::with(Limits { outbox_events: 8, ..Limits::default() }).await);
@@ -154,7 +154,7 @@ async fn who_comes_and_goes_gets_exactly_what_was_said_while_he_was_in() {
                 is_in = false;
             }
             "message.new" => {
-                assert!(is_in, "seed {seed}: a message from outside");
+                assert!(is_in, "seed {seed}: received a message while not a member");
                 got.push(frame["payload"]["seq"].as_u64().unwrap());
                 if frame["payload"]["body"] == "last" {
                     break;

@@ -1,4 +1,4 @@
-//! Connections of strangers and rude clients: what they hold, and for how long.
+//! Limits and timeouts for unauthenticated and misbehaving connections.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::harness::{Harness, TIMEOUT, until};
 use crate::socket::{Client, http};
 
-/// A connection that a test writes and reads by hand.
+/// A TCP connection that the test reads and writes directly.
 struct RawConnection(net::Stream);
 
 impl RawConnection {
@@ -22,7 +22,7 @@ impl RawConnection {
         self.0.write_all(text.as_bytes()).await.unwrap();
     }
 
-    /// Sends a GET and reads until its answer has begun; the status.
+    /// Sends a GET request, reads the start of the response, and returns its status code.
     async fn get(&mut self, path: &str, token: &str) -> u16 {
         self.send(&get(path, token)).await;
         self.status().await
@@ -35,7 +35,7 @@ impl RawConnection {
         answer.split(' ').nth(1).unwrap_or("0").parse().unwrap()
     }
 
-    /// What comes until the end.
+    /// Reads until the connection closes.
     async fn rest(&mut self) -> String {
         let mut all = Vec::new();
         let mut piece = vec![0; 64 * 1024];
@@ -53,7 +53,7 @@ fn get(path: &str, token: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_client_that_takes_no_answers_is_cut_off() {
+async fn a_client_that_does_not_read_responses_is_disconnected() {
     let limits = Limits {
         http_write: Duration::from_millis(300),
         http_pipelined: u32::MAX,
@@ -63,11 +63,11 @@ async fn a_client_that_takes_no_answers_is_cut_off() {
     let mut rude = RawConnection::open(harness.edge.local_addr()).await;
     let requests = get("/v1/limits", &harness.token("ann")).repeat(100_000);
     let sent = tokio::time::timeout(TIMEOUT, rude.0.write_all(requests.as_bytes())).await;
-    assert!(sent.expect("the edge closes").is_err(), "it has read all of them");
+    assert!(sent.expect("the edge closes the connection").is_err(), "the edge read all requests");
 }
 
 #[tokio::test]
-async fn a_client_that_does_not_wait_for_answers_gets_so_many_and_a_close() {
+async fn pipelining_beyond_the_limit_closes_the_connection() {
     let harness = Harness::start().await;
     let mut hasty = RawConnection::open(harness.edge.local_addr()).await;
     let token = harness.token("ann");
@@ -82,7 +82,7 @@ async fn a_client_that_does_not_wait_for_answers_gets_so_many_and_a_close() {
 }
 
 #[tokio::test]
-async fn a_connection_without_a_good_token_ends_after_so_many_requests() {
+async fn an_unauthenticated_connection_is_closed_after_the_request_limit() {
     let harness = Harness::start().await;
     let mut stranger = RawConnection::open(harness.edge.local_addr()).await;
     for _ in 0..31 {
@@ -94,7 +94,7 @@ async fn a_connection_without_a_good_token_ends_after_so_many_requests() {
 }
 
 #[tokio::test]
-async fn an_address_sends_so_many_strangers_in_a_minute_and_any_number_of_users() {
+async fn the_per_address_rate_limit_applies_only_to_unauthenticated_connections() {
     let limits = Limits { strangers_per_minute: 2, ..Limits::default() };
     let harness = Harness::with(limits).await;
     let (edge, token) = (harness.edge.local_addr(), harness.token("ann"));
@@ -114,17 +114,17 @@ async fn an_address_sends_so_many_strangers_in_a_minute_and_any_number_of_users(
 }
 
 #[tokio::test]
-async fn an_address_has_so_many_connections_and_sessions() {
+async fn connections_and_sessions_are_limited_per_address() {
     let limits = Limits { connections_per_address: 2, ..Limits::default() };
     let harness = Harness::with(limits).await;
     let edge = harness.edge.local_addr();
     let ann = harness.session("ann").await;
     let mut second = RawConnection::open(edge).await;
     assert_eq!(second.get("/nowhere", "none").await, 404);
-    assert_eq!(RawConnection::open(edge).await.rest().await, "", "the third is closed");
+    assert_eq!(RawConnection::open(edge).await.rest().await, "", "the third connection is closed");
     drop(ann);
     until("the session has ended", || harness.edge.status().sessions == 0).await;
-    // The socket closes a moment after the session.
+    // The socket closes shortly after the session ends.
     loop {
         let mut third = RawConnection::open(edge).await;
         let _ = third.0.write_all(get("/nowhere", "none").as_bytes()).await;
@@ -137,7 +137,7 @@ async fn an_address_has_so_many_connections_and_sessions() {
 }
 
 #[tokio::test]
-async fn strangers_push_out_each_other_and_no_user() {
+async fn unauthenticated_connections_evict_each_other_but_not_users() {
     let limits = Limits { http_connections: 3, ..Limits::default() };
     let harness = Harness::with(limits).await;
     let edge = harness.edge.local_addr();
@@ -153,23 +153,23 @@ async fn strangers_push_out_each_other_and_no_user() {
         body.len()
     ))
     .await;
-    until("the home is asked", || !harness.owner.homes().commands.is_empty()).await;
+    until("the command has reached the owner", || !harness.owner.homes().commands.is_empty()).await;
     let mut strangers = Vec::new();
     for _ in 0..10 {
         strangers.push(RawConnection::open(edge).await);
     }
     for stranger in &mut strangers[..9] {
-        assert_eq!(stranger.rest().await, "", "the oldest gives way");
+        assert_eq!(stranger.rest().await, "", "the oldest unauthenticated connection is evicted");
     }
     assert_eq!(strangers[9].get("/nowhere", "none").await, 404);
-    assert_eq!(idle.get("/v1/inbox", &token).await, 200, "a user's connection stays");
+    assert_eq!(idle.get("/v1/inbox", &token).await, 200, "an authenticated connection is kept");
     harness.owner.homes().deaf = false;
     harness.owner.homes().end_streams();
     assert_eq!(busy.status().await, 201);
 }
 
 #[tokio::test]
-async fn a_slow_body_gets_through_and_a_stalled_one_does_not() {
+async fn a_slow_body_is_accepted_and_a_stalled_one_times_out() {
     let limits = Limits { http_read: Duration::from_secs(1), ..Limits::default() };
     let harness = Harness::with(limits).await;
     let token = harness.token("ann");
@@ -193,7 +193,7 @@ async fn a_slow_body_gets_through_and_a_stalled_one_does_not() {
 }
 
 #[tokio::test]
-async fn a_dripping_head_and_an_idle_connection_end() {
+async fn a_slow_request_head_and_an_idle_connection_time_out() {
     let limits = Limits {
         http_head: Duration::from_millis(400),
         http_bytes_per_second_min: 1_000,
@@ -206,12 +206,12 @@ async fn a_dripping_head_and_an_idle_connection_end() {
     let mut sent = 0;
     while drip.0.write_all(b"GET / HTTP/1.1\r\nx: "[sent % 18..][..1].as_ref()).await.is_ok() {
         sent += 1;
-        assert!(sent < 10_000, "it drips for ever");
+        assert!(sent < 10_000, "the slow request head never timed out");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     let mut idle = RawConnection::open(edge).await;
     assert_eq!(idle.get("/nowhere", "none").await, 404);
-    // Longer than a head may take.
+    // Longer than the timeout for a request head.
     tokio::time::sleep(Duration::from_millis(800)).await;
     assert_eq!(idle.get("/nowhere", "none").await, 404);
     assert_eq!(idle.rest().await, "");
@@ -219,7 +219,7 @@ async fn a_dripping_head_and_an_idle_connection_end() {
 }
 
 #[tokio::test]
-async fn a_session_holds_no_place_of_a_connection() {
+async fn sessions_do_not_count_toward_the_http_connection_limit() {
     let limits = Limits { http_connections: 1, ..Limits::default() };
     let harness = Harness::with(limits).await;
     let mut sessions: Vec<Client> = Vec::new();

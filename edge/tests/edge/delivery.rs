@@ -1,4 +1,4 @@
-//! Who gets which events, in which order.
+//! Event delivery: which sessions receive which events, and in which order.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ fn seq(frame: &serde_json::Value) -> u64 {
 }
 
 #[tokio::test]
-async fn all_members_get_all_messages_in_order_and_others_none() {
+async fn only_members_receive_messages_and_receive_them_in_order() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &["bob"]);
     let mut sessions = vec![
@@ -34,7 +34,7 @@ async fn all_members_get_all_messages_in_order_and_others_none() {
 }
 
 #[tokio::test]
-async fn what_members_are_told_of_a_change_does_not_grow_with_their_number() {
+async fn the_size_of_a_membership_event_does_not_grow_with_the_group() {
     let harness = Harness::start().await;
     let names: Vec<String> = (0..900).map(|n| format!("a-member-with-a-long-name-{n}")).collect();
     let members: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -47,7 +47,7 @@ async fn what_members_are_told_of_a_change_does_not_grow_with_their_number() {
 }
 
 #[tokio::test]
-async fn who_is_added_joins_who_is_removed_leaves_and_the_others_are_told() {
+async fn added_removed_and_remaining_members_receive_membership_events() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &[]);
     let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
@@ -74,12 +74,12 @@ async fn who_is_added_joins_who_is_removed_leaves_and_the_others_are_told() {
     assert_eq!(
         seq(&bob.next_of("message.new").await),
         4,
-        "what was said while he was out is not pushed"
+        "messages sent while the user was not a member are not delivered"
     );
 }
 
 #[tokio::test]
-async fn a_new_conversation_reaches_those_who_are_online_with_all_its_messages() {
+async fn online_members_receive_a_new_conversation_with_all_its_messages() {
     let harness = Harness::start().await;
     let mut bob = harness.session("bob").await;
     for n in 0..5 {
@@ -93,7 +93,7 @@ async fn a_new_conversation_reaches_those_who_are_online_with_all_its_messages()
 }
 
 #[tokio::test]
-async fn a_late_session_joins_a_conversation_that_others_here_are_served_beyond() {
+async fn a_new_member_catches_up_on_a_conversation_that_the_edge_already_watches() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &["bob"]);
     let mut bob = harness.session("bob").await;
@@ -111,7 +111,7 @@ async fn a_late_session_joins_a_conversation_that_others_here_are_served_beyond(
 }
 
 #[tokio::test]
-async fn a_sync_brings_what_is_missing_in_order_then_the_heads() {
+async fn a_sync_returns_the_missing_messages_in_order_and_then_the_heads() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &["bob"]);
     for n in 1..=250 {
@@ -136,7 +136,7 @@ async fn a_sync_brings_what_is_missing_in_order_then_the_heads() {
 }
 
 #[tokio::test]
-async fn a_sync_right_after_hello_under_load_has_no_hole_and_no_double() {
+async fn a_sync_right_after_hello_under_load_has_no_gaps_or_duplicates() {
     let harness =
         Harness::with(Limits { settle: Duration::from_secs(10), ..Limits::default() }).await;
     let tea = harness.group("ann", &["bob"]);
@@ -164,7 +164,7 @@ async fn a_sync_right_after_hello_under_load_has_no_hole_and_no_double() {
 }
 
 #[tokio::test]
-async fn a_sync_of_what_one_may_not_read_is_an_error_for_that_one_alone() {
+async fn a_sync_fails_only_for_the_conversations_that_the_user_cannot_read() {
     let harness = Harness::start().await;
     let (tea, secret) = (harness.group("ann", &["bob"]), harness.group("ann", &[]));
     harness.send_message("ann", tea, "m1", "hi");
@@ -191,7 +191,7 @@ async fn a_sync_of_what_one_may_not_read_is_an_error_for_that_one_alone() {
 }
 
 #[tokio::test]
-async fn a_slow_reader_is_told_that_it_is_behind_and_misses_nothing() {
+async fn a_slow_reader_is_notified_that_it_is_behind_and_misses_nothing() {
     let limits = Limits { outbox_events: 8, outbox_bytes: 200_000, ..Limits::default() };
     let harness = Harness::with(limits).await;
     let tea = harness.group("ann", &["bob"]);
@@ -228,7 +228,7 @@ async fn a_slow_reader_is_told_that_it_is_behind_and_misses_nothing() {
 }
 
 #[tokio::test]
-async fn a_change_of_members_during_a_catch_up_is_not_lost() {
+async fn a_membership_change_during_a_backfill_is_not_lost() {
     let limits = Limits { outbox_events: 4, outbox_bytes: 100_000, ..Limits::default() };
     let harness = Harness::with(limits).await;
     let tea = harness.group("ann", &["bob"]);
@@ -265,7 +265,7 @@ async fn a_change_of_members_during_a_catch_up_is_not_lost() {
 }
 
 #[tokio::test]
-async fn a_reader_that_does_not_read_is_let_go() {
+async fn a_stalled_reader_is_disconnected() {
     let limits =
         Limits { stall: Duration::from_millis(1_500), outbox_events: 8, ..Limits::default() };
     let harness = Harness::with(limits).await;
@@ -275,26 +275,27 @@ async fn a_reader_that_does_not_read_is_let_go() {
     for n in 1..=1_000 {
         harness.send_message("ann", tea, &format!("m{n}"), &long);
     }
-    until("he is gone", || harness.edge.status().sessions == 0).await;
+    until("the stalled session has closed", || harness.edge.status().sessions == 0).await;
     drop(bob);
 }
 
 #[tokio::test]
-async fn what_nobody_here_wants_is_unwatched_after_a_while() {
+async fn a_conversation_without_subscribers_is_unwatched_after_a_delay() {
     let harness =
         Harness::with(Limits { linger: Duration::from_millis(100), ..Limits::default() }).await;
     let tea = harness.group("ann", &["bob"]);
     let bob = harness.session("bob").await;
     assert_eq!(harness.owner.homes().watchers(tea), 1);
     drop(bob);
-    until("it is unwatched", || harness.owner.homes().watchers(tea) == 0).await;
+    until("the conversation is no longer watched", || harness.owner.homes().watchers(tea) == 0)
+        .await;
     let mut bob = harness.session("bob").await;
     harness.send_message("ann", tea, "m1", "hi");
     assert_eq!(seq(&bob.next_of("message.new").await), 1);
 }
 
 #[tokio::test]
-async fn what_a_lost_region_took_with_it_is_delivered_as_it_goes_on_elsewhere() {
+async fn messages_lost_with_a_region_are_replaced_by_those_of_the_new_epoch() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &["bob"]);
     let (mut bob, mut ann) = (harness.session("bob").await, harness.session("ann").await);
@@ -302,7 +303,7 @@ async fn what_a_lost_region_took_with_it_is_delivered_as_it_goes_on_elsewhere() 
         harness.send_message("ann", tea, &format!("m{n}"), "as it was");
         assert_eq!(seq(&bob.next_of("message.new").await), n);
     }
-    // The group, and the first message.
+    // Keep only the group's creation and the first message.
     harness.owner.homes().lose(tea, 2);
     for n in 1..=5 {
         harness.send_message("ann", tea, &format!("n{n}"), "as it is");
@@ -333,12 +334,12 @@ async fn a_backfill_leaves_no_task_behind() {
     for after in [0, 150, 40] {
         bob.sync(tea, after).await;
         bob.next_of("sync.done").await;
-        until("the task is gone", || harness.edge.status().backfills == 0).await;
+        until("the backfill task has ended", || harness.edge.status().backfills == 0).await;
     }
 }
 
 #[tokio::test]
-async fn a_frame_behind_a_sync_lets_no_live_event_overtake_its_answer() {
+async fn a_frame_after_a_sync_does_not_let_live_events_overtake_the_response() {
     let harness =
         Harness::with(Limits { settle: Duration::from_secs(10), ..Limits::default() }).await;
     let tea = harness.group("ann", &["bob"]);
@@ -349,7 +350,7 @@ async fn a_frame_behind_a_sync_lets_no_live_event_overtake_its_answer() {
     for n in 41..=60 {
         harness.send_message("ann", tea, &format!("m{n}"), "live");
     }
-    // They wait at the edge when a later one has come back to their sender.
+    // Once a later message has been delivered to its sender, these messages are queued at the edge.
     let mut ann = harness.session("ann").await;
     ann.send_message(tea, "seen", "seen").await;
     while seq(&ann.next_of("message.new").await) < 61 {}

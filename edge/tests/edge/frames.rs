@@ -1,4 +1,4 @@
-//! Frames of a session: what is asked, and what bad ones get.
+//! The frames of a session: valid requests, and the errors for invalid frames.
 
 use futures_util::SinkExt;
 use proptest::prelude::*;
@@ -11,7 +11,7 @@ use crate::harness::Harness;
 use crate::socket::{Client, http};
 
 #[tokio::test]
-async fn hello_is_first_and_says_who_and_what() {
+async fn hello_is_the_first_frame_and_describes_the_session() {
     let harness = Harness::start().await;
     let mut client = Client::open(harness.edge.local_addr(), &harness.token("ann")).await.unwrap();
     let hello = client.next().await.unwrap();
@@ -29,8 +29,8 @@ async fn hello_is_first_and_says_who_and_what() {
 }
 
 #[tokio::test]
-async fn meta_comes_back_as_its_sender_wrote_it() {
-    // Keys out of order and twice, 2^70, a number that no float holds, white space.
+async fn meta_is_delivered_byte_for_byte() {
+    // Contains unsorted and duplicate keys, 2^70, a number too large for a float, and white space.
     let meta = r#"{ "z":1180591620717411303424, "a" : [1.10,-0, 1e400,null],"z":"\u00e9" }"#;
     let expected = format!("\"meta\":{meta}");
     let harness = Harness::start().await;
@@ -57,7 +57,7 @@ async fn meta_comes_back_as_its_sender_wrote_it() {
 }
 
 #[tokio::test]
-async fn a_send_is_acknowledged_and_comes_back_as_an_event() {
+async fn a_send_is_acknowledged_and_delivered_as_an_event() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &["bob"]);
     let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
@@ -86,7 +86,7 @@ async fn a_send_is_acknowledged_and_comes_back_as_an_event() {
 }
 
 #[tokio::test]
-async fn ping_gets_pong_and_types_of_later_versions_an_error() {
+async fn ping_returns_pong_and_unknown_types_return_an_error() {
     let harness = Harness::start().await;
     let mut ann = harness.session("ann").await;
     ann.send(json!({"id": "p", "type": "ping"})).await;
@@ -105,7 +105,7 @@ async fn ping_gets_pong_and_types_of_later_versions_an_error() {
 }
 
 #[tokio::test]
-async fn an_answer_to_a_bad_frame_repeats_what_it_had_and_the_session_lives_on() {
+async fn the_error_for_a_bad_frame_echoes_its_ids_and_keeps_the_session_open() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &[]);
     let mut ann = harness.session("ann").await;
@@ -157,7 +157,7 @@ async fn a_binary_frame_closes_with_1003() {
 }
 
 #[tokio::test]
-async fn a_frame_of_the_limit_is_read_and_one_over_it_closes_with_1009() {
+async fn a_frame_at_the_size_limit_is_read_and_a_larger_one_closes_with_1009() {
     let harness = Harness::start().await;
     let mut ann = harness.session("ann").await;
     ann.stream.send(Message::text("x".repeat(64 * 1024))).await.unwrap();
@@ -177,7 +177,7 @@ async fn a_close_reaches_a_client_that_is_still_writing_megabytes() {
 }
 
 #[tokio::test]
-async fn fragments_count_together() {
+async fn the_size_limit_applies_to_all_fragments_together() {
     let harness = Harness::start().await;
     let mut ann = harness.session("ann").await;
     let fragment = |first: bool, last: bool| {
@@ -199,7 +199,7 @@ async fn text_that_is_not_utf8_closes_with_1007() {
 }
 
 #[tokio::test]
-async fn repeated_nonsense_closes_with_1008() {
+async fn repeated_malformed_frames_close_with_1008() {
     let harness = Harness::start().await;
     let mut ann = harness.session("ann").await;
     for _ in 0..1_000 {
@@ -223,7 +223,7 @@ async fn a_close_is_echoed_and_a_ping_answered() {
 }
 
 #[test]
-fn no_text_frame_is_ever_a_panic_or_a_silence() {
+fn arbitrary_text_frames_get_a_response_and_never_cause_a_panic() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let harness = runtime.block_on(Harness::with(hearth_edge::Limits {
         bad_frames: u32::MAX,

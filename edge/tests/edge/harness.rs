@@ -1,4 +1,4 @@
-//! One edge, one or two cores, tokens, and the conversations of a test.
+//! Test harness with one edge, one or two cores, and helpers for tokens and conversations.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,7 +8,7 @@ use auth::{DevIssuer, StreamKey, Verifier, VerifierOptions};
 use hearth_edge::{Edge, EdgeContext, EdgeOptions, Limits, Proxies, Tls};
 use mesh::{Mesh, MeshCa, MeshOptions};
 use net::{Net, OsNet};
-use region_cache::Regional;
+use region_cache::RegionCache;
 use topology::World;
 use wire::change::Role;
 use wire::command::{Actor, Answer, Draft, UserCommand};
@@ -17,7 +17,7 @@ use wire::{ClientMsgId, ConversationId, Durability, NodeId, RegionId, TenantId, 
 use crate::owner::Owner;
 use crate::socket::Client;
 
-/// How long anything may take.
+/// Timeout for every wait in these tests.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 const WORLD: &str = r#"
@@ -71,7 +71,7 @@ pub(crate) struct Harness {
     pub(crate) cores: Vec<Option<Mesh>>,
     issuer: DevIssuer,
     ca: MeshCa,
-    regional: Regional,
+    regional: RegionCache,
     mesh: Mesh,
 }
 
@@ -82,7 +82,7 @@ pub(crate) struct RemoteEdge {
 }
 
 impl RemoteEdge {
-    /// It is gone at once, and nobody is told.
+    /// Stops the node immediately, without notifying its peers.
     pub(crate) fn crash(self) {
         self.mesh.crash();
     }
@@ -104,7 +104,7 @@ pub(crate) fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64
 }
 
-/// Waits until it is so.
+/// Waits until the condition holds. Panics after [`TIMEOUT`].
 pub(crate) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let wait = async {
         while !is_so() {
@@ -113,10 +113,10 @@ pub(crate) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     };
     tokio::time::timeout(TIMEOUT, wait)
         .await
-        .unwrap_or_else(|_| panic!("waited in vain until {what}"));
+        .unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }
 
-/// A node of the mesh that knows these.
+/// Starts a mesh node with `others` as its peers.
 fn join(ca: &MeshCa, name: &str, others: &[Mesh]) -> Mesh {
     let node: NodeId = name.parse().unwrap();
     let identity = ca.issue(&node).unwrap();
@@ -131,7 +131,7 @@ async fn start(
     mesh: &Mesh,
     issuer: &DevIssuer,
     (limits, tls, proxies): (Limits, Option<Tls>, Proxies),
-    regional: &Regional,
+    regional: &RegionCache,
 ) -> Edge {
     let options = VerifierOptions {
         tenants: world.tenants.iter().map(|tenant| tenant.id.clone()).collect(),
@@ -170,17 +170,17 @@ impl Harness {
         Self::with(Limits::default()).await
     }
 
-    /// With limits that a test can reach.
+    /// Starts the harness with custom limits, so that a test can reach them.
     pub(crate) async fn with(limits: Limits) -> Self {
         Self::serving(limits, None).await
     }
 
-    /// With TLS, too.
+    /// Starts the harness with custom limits and optional TLS.
     pub(crate) async fn serving(limits: Limits, tls: Option<Tls>) -> Self {
         Self::behind(limits, tls, Proxies::default()).await
     }
 
-    /// Behind proxies, too.
+    /// Starts the harness with custom limits, optional TLS and trusted proxies.
     pub(crate) async fn behind(limits: Limits, tls: Option<Tls>, proxies: Proxies) -> Self {
         let world = Arc::new(World::parse(WORLD).unwrap());
         let ca = MeshCa::create().unwrap();
@@ -195,7 +195,7 @@ impl Harness {
             }
             tokio::spawn(owner.clone().run(core.clone()));
         }
-        let regional = Regional::in_process();
+        let regional = RegionCache::in_process();
         let mesh = join(&ca, "r1/edge/1", &cores);
         let cores = cores.into_iter().map(Some).collect();
         let issuer = DevIssuer::from_seed([7; 32]);
@@ -204,13 +204,13 @@ impl Harness {
         Self { edge, owner, world, cores, issuer, ca, regional, mesh }
     }
 
-    /// One more edge of the region; it lives as long as its place in the mesh does.
+    /// Starts a second edge in the same region. It runs until the returned mesh node is dropped.
     pub(crate) async fn another_edge(&self) -> (Edge, Mesh) {
         self.another_edge_with(&self.regional).await
     }
 
-    /// With another soft state.
-    pub(crate) async fn another_edge_with(&self, regional: &Regional) -> (Edge, Mesh) {
+    /// Starts a second edge that uses the given region cache.
+    pub(crate) async fn another_edge_with(&self, regional: &RegionCache) -> (Edge, Mesh) {
         let cores: Vec<_> = self.cores.iter().flatten().cloned().collect();
         let mesh = join(&self.ca, "r1/edge/2", &cores);
         let served = (Limits::default(), None, Proxies::default());
@@ -218,19 +218,20 @@ impl Harness {
         (edge, mesh)
     }
 
-    /// An edge of the same mesh in another region; both see each other alive.
+    /// Starts an edge in another region of the same mesh, and waits until both edges consider each
+    /// other alive.
     pub(crate) async fn edge_elsewhere(&self) -> RemoteEdge {
         let mut peers: Vec<Mesh> = self.cores.iter().flatten().cloned().collect();
         peers.push(self.mesh.clone());
         let mesh = join(&self.ca, "r2/edge/1", &peers);
-        // However busy this machine is, the edge waits for what its clients say first.
+        // Make the edge wait for the client's first frame, however loaded the machine is.
         let limits = Limits { settle: TIMEOUT, ..Limits::default() };
         let served = (limits, None, Proxies::default());
-        let regional = Regional::in_process();
+        let regional = RegionCache::in_process();
         let edge = start(&self.world, &mesh, &self.issuer, served, &regional).await;
         until("the edges see each other", || {
             let sees = |one: &Mesh, other: &Mesh| {
-                one.membership().borrow().is_alive(other.node()) && !one.heard().is_empty()
+                one.membership().borrow().is_alive(other.node()) && !one.active_peers().is_empty()
             };
             sees(&mesh, &self.mesh) && sees(&self.mesh, &mesh)
         })
@@ -251,7 +252,7 @@ impl Harness {
         self.issuer.issue(&tenant(tenant_name), &user(user_name), None, ttl_s, now_ms())
     }
 
-    /// A session that has had its `hello`.
+    /// Opens a session and consumes its `hello`.
     pub(crate) async fn session(&self, user: &str) -> Client {
         let mut client = Client::open(self.edge.local_addr(), &self.token(user)).await.unwrap();
         let hello = client.next().await.unwrap();
@@ -259,7 +260,7 @@ impl Harness {
         client
     }
 
-    /// A group, made through some other edge.
+    /// Creates a group as if through another edge.
     pub(crate) fn group(&self, owner: &str, members: &[&str]) -> ConversationId {
         static GROUPS: AtomicU64 = AtomicU64::new(1);
         let random = u128::from(GROUPS.fetch_add(1, Ordering::Relaxed)).to_be_bytes();
@@ -272,19 +273,19 @@ impl Harness {
         id
     }
 
-    /// A command through some other edge.
+    /// Executes a command as if it had been sent through another edge.
     pub(crate) fn elsewhere(&self, who: &str, id: ConversationId, command: UserCommand) -> Answer {
         self.owner.homes().command(&self.world, &actor(who), id, command).unwrap()
     }
 
-    /// A message through some other edge.
+    /// Sends a message as if through another edge.
     pub(crate) fn send_message(&self, who: &str, id: ConversationId, name: &str, body: &str) {
         let client_msg_id = ClientMsgId::new(name).unwrap();
         let draft = Draft::text(client_msg_id, body);
         self.elsewhere(who, id, UserCommand::Send(draft));
     }
 
-    /// A change of members through some other edge.
+    /// Changes the members of a group as if through another edge.
     pub(crate) fn change(&self, who: &str, id: ConversationId, add: &[&str], remove: &[&str]) {
         let users = |names: &[&str]| names.iter().map(|name| user(name)).collect::<Vec<_>>();
         let roles: Vec<(UserId, Role)> = Vec::new();

@@ -1,4 +1,4 @@
-//! The HTTP interface.
+//! The HTTP API.
 
 use serde_json::{Value, json};
 use wire::ConversationId;
@@ -18,7 +18,7 @@ impl Harness {
 }
 
 #[tokio::test]
-async fn a_group_is_made_shown_and_changed() {
+async fn a_group_can_be_created_read_and_changed() {
     let harness = Harness::start().await;
     let made = harness.post("ann", "/v1/groups", json!({"name": "tea", "members": ["bob"]})).await;
     assert_eq!(made.status, 201, "{made:?}");
@@ -53,7 +53,7 @@ async fn a_group_is_made_shown_and_changed() {
 }
 
 #[tokio::test]
-async fn a_direct_conversation_is_the_same_for_both() {
+async fn both_users_get_the_same_direct_conversation() {
     let harness = Harness::start().await;
     let first =
         harness.post("ann", "/v1/conversations", json!({"kind": "direct", "user_id": "bob"})).await;
@@ -68,7 +68,7 @@ async fn a_direct_conversation_is_the_same_for_both() {
 }
 
 #[tokio::test]
-async fn messages_are_sent_once_and_read_by_pages() {
+async fn messages_are_deduplicated_and_read_in_pages() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &["bob"]);
     let body = json!({"conversation_id": tea, "client_msg_id": "m1", "body": "hi", "mentions": ["bob"], "meta": {"a": 1}});
@@ -110,7 +110,7 @@ async fn messages_are_sent_once_and_read_by_pages() {
 }
 
 #[tokio::test]
-async fn the_inbox_lists_what_one_is_in() {
+async fn the_inbox_lists_the_users_conversations() {
     let harness = Harness::start().await;
     let (tea, _) = (harness.group("ann", &["bob"]), harness.group("ann", &[]));
     let inbox = harness.get("bob", "/v1/inbox").await;
@@ -130,7 +130,7 @@ async fn the_inbox_lists_what_one_is_in() {
 }
 
 #[tokio::test]
-async fn the_inbox_is_paged_from_the_conversation_last_active() {
+async fn the_inbox_is_paged_by_most_recent_activity() {
     let harness = Harness::start().await;
     let made: Vec<_> = (0..5).map(|_| harness.group("ann", &[])).collect();
     let (mut seen, mut path) = (Vec::new(), "/v1/inbox?limit=2".to_owned());
@@ -147,7 +147,7 @@ async fn the_inbox_is_paged_from_the_conversation_last_active() {
     assert!(seen.len() == 5, "{seen:?}");
     let asked = harness.owner.homes().queries.clone();
     assert!(matches!(asked[..], [.., Query::Recent { after: Some(_), limit: 2 }]), "{asked:?}");
-    // Ids order those of the same millisecond.
+    // Conversations active in the same millisecond are ordered by ID.
     assert!(seen.is_sorted_by(|a, b| a > b), "{seen:?}");
     assert!(made.iter().all(|id| seen.iter().any(|(_, listed)| listed == id)), "{seen:?}");
     let id = &made[0];
@@ -158,7 +158,7 @@ async fn the_inbox_is_paged_from_the_conversation_last_active() {
 }
 
 #[tokio::test]
-async fn a_user_in_as_many_conversations_as_they_may_be_opens_no_more() {
+async fn a_user_at_the_conversation_limit_cannot_create_more() {
     let harness = Harness::start().await;
     let edge = harness.edge.local_addr();
     let (ann, bob) = (harness.token_of("small", "ann", 60), harness.token_of("small", "bob", 60));
@@ -174,14 +174,22 @@ async fn a_user_in_as_many_conversations_as_they_may_be_opens_no_more() {
     assert_eq!(ask(&ann, "/v1/groups", group(&[])).await, made);
     assert_eq!(ask(&ann, "/v1/groups", group(&[])).await, full);
     assert_eq!(ask(&ann, "/v1/conversations", with("cem")).await, full);
-    assert_eq!(ask(&ann, "/v1/conversations", with("bob")).await, there, "it is theirs already");
-    assert_eq!(ask(&bob, "/v1/groups", group(&["ann"])).await, made, "others may add them");
+    assert_eq!(
+        ask(&ann, "/v1/conversations", with("bob")).await,
+        there,
+        "an existing conversation can still be opened"
+    );
+    assert_eq!(
+        ask(&bob, "/v1/groups", group(&["ann"])).await,
+        made,
+        "other users can still add them"
+    );
     let inbox = http(edge, "GET", "/v1/inbox", Some(&ann), "").await;
     assert_eq!(inbox.body["conversations"].as_array().unwrap().len(), 3);
 }
 
 #[tokio::test]
-async fn another_tenant_sees_nothing_by_any_id() {
+async fn another_tenant_cannot_access_a_conversation_by_its_id() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &["bob"]);
     let token = harness.token_of("other", "ann", 60);
@@ -210,7 +218,7 @@ async fn another_tenant_sees_nothing_by_any_id() {
 }
 
 #[tokio::test]
-async fn a_home_outside_the_zone_is_denied_and_a_class_it_cannot_have_refused() {
+async fn a_home_outside_the_zone_and_an_unsupported_durability_are_rejected() {
     let harness = Harness::start().await;
     for (body, status, code) in [
         (json!({"name": "x", "home_region": "there"}), 403, "residency_denied"),
@@ -231,7 +239,7 @@ async fn a_home_outside_the_zone_is_denied_and_a_class_it_cannot_have_refused() 
 }
 
 #[tokio::test]
-async fn every_error_is_a_problem_with_a_code() {
+async fn every_error_is_a_problem_document_with_a_code() {
     let harness = Harness::start().await;
     let edge = harness.edge.local_addr();
     let token = harness.token("ann");
@@ -281,7 +289,7 @@ async fn every_error_is_a_problem_with_a_code() {
 }
 
 #[tokio::test]
-async fn whoever_asks_learns_where_the_edges_are() {
+async fn the_config_endpoint_lists_the_edges_without_authentication() {
     let harness = Harness::start().await;
     let told = http(harness.edge.local_addr(), "GET", "/v1/config", None, "").await;
     let there = json!({"region": "there", "url": "http://there"});
@@ -292,7 +300,7 @@ async fn whoever_asks_learns_where_the_edges_are() {
 }
 
 #[tokio::test]
-async fn a_local_mesh_gives_a_token_to_whoever_is_on_the_machine() {
+async fn a_local_mesh_issues_development_tokens_to_local_clients() {
     let harness = Harness::start().await;
     let ask = async |body: Value| {
         http(harness.edge.local_addr(), "POST", "/v1/dev/token", None, &body.to_string()).await

@@ -1,4 +1,4 @@
-//! HTTP/2 for those who choose it in the handshake.
+//! HTTP/2, negotiated through ALPN.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use crate::harness::{Harness, TIMEOUT, until};
 use crate::tls::{Certificate, secure};
 
-/// A client, and its connection, which ends when the edge ends it.
+/// An HTTP/2 client and its connection task, which finishes when the edge closes the connection.
 struct Http2 {
     send: SendRequest<Full<Bytes>>,
     connection: JoinHandle<hyper::Result<()>>,
@@ -36,7 +36,7 @@ impl TlsHarness {
         Self { harness, config: Arc::new(config) }
     }
 
-    /// With so much room for answers that are not read.
+    /// Connects with a flow-control window of `window` bytes per stream.
     async fn open(&self, window: u32) -> Http2 {
         let stream = OsNet.connect(self.harness.edge.local_addr()).await.unwrap();
         let stream = secure(stream, &self.config).await.unwrap();
@@ -66,10 +66,10 @@ impl Http2 {
         self.ask(Method::GET, path, token, String::new()).await.unwrap()
     }
 
-    /// Waits until the edge has ended it.
+    /// Waits until the edge closes the connection.
     async fn ended(self) {
         let ended = tokio::time::timeout(TIMEOUT, self.connection).await;
-        let _ = ended.expect("the edge ends it").unwrap();
+        let _ = ended.expect("the edge closes the connection").unwrap();
     }
 }
 
@@ -84,7 +84,7 @@ fn request(method: Method, path: &str, token: &str, body: String) -> Request<Ful
 }
 
 #[tokio::test]
-async fn the_api_answers_on_one_connection_and_a_websocket_wants_another() {
+async fn the_api_shares_one_connection_and_a_websocket_needs_another() {
     let secured = TlsHarness::with(Limits::default()).await;
     let token = secured.harness.token("ann");
     let tea = secured.harness.group("ann", &[]);
@@ -106,12 +106,12 @@ async fn the_api_answers_on_one_connection_and_a_websocket_wants_another() {
 }
 
 #[tokio::test]
-async fn so_many_requests_are_answered_at_a_time_and_the_next_ones_after_them() {
+async fn requests_beyond_the_concurrency_limit_wait_for_earlier_ones() {
     let secured = TlsHarness::with(Limits { http_pipelined: 4, ..Limits::default() }).await;
     let token = secured.harness.token("ann");
     let tea = secured.harness.group("ann", &[]);
     let mut client = secured.open(64 * 1024).await;
-    // The first answer comes after the edge's settings.
+    // Once the first response has arrived, the client has received the edge's SETTINGS frame.
     client.get("/nowhere", &token).await;
     secured.harness.owner.homes().deaf = true;
     let before = secured.harness.owner.homes().commands.len();
@@ -122,9 +122,11 @@ async fn so_many_requests_are_answered_at_a_time_and_the_next_ones_after_them() 
         let answer = client.send.send_request(request(Method::POST, "/v1/messages", &token, body));
         asked.push(tokio::spawn(answer));
     }
-    until("four are at the home", || secured.harness.owner.homes().commands.len() - before >= 4)
-        .await;
-    // Time for a fifth.
+    until("four commands have reached the owner", || {
+        secured.harness.owner.homes().commands.len() - before >= 4
+    })
+    .await;
+    // Allow time for a fifth command to arrive.
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(secured.harness.owner.homes().commands.len() - before, 4);
     secured.harness.owner.homes().deaf = false;
@@ -135,7 +137,7 @@ async fn so_many_requests_are_answered_at_a_time_and_the_next_ones_after_them() 
 }
 
 #[tokio::test]
-async fn a_client_that_takes_nothing_of_one_answer_is_cut_off_though_it_takes_others() {
+async fn one_stalled_response_closes_the_connection_even_if_others_are_read() {
     let limits = Limits { http_write: Duration::from_millis(600), ..Limits::default() };
     let secured = TlsHarness::with(limits).await;
     let token = secured.harness.token("ann");
@@ -149,12 +151,12 @@ async fn a_client_that_takes_nothing_of_one_answer_is_cut_off_though_it_takes_ot
     assert_eq!(unread.status(), StatusCode::OK);
     let begun = tokio::time::Instant::now();
     loop {
-        // Its other answers, and thus the connection, go on.
+        // Keep reading other responses, so that the connection as a whole makes progress.
         match client.ask(Method::GET, "/nowhere", &token, String::new()).await {
             Ok(answer) => drop(answer.into_body().collect().await),
             Err(_) => break,
         }
-        assert!(begun.elapsed() < TIMEOUT, "it is never cut off");
+        assert!(begun.elapsed() < TIMEOUT, "the connection was never closed");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     client.ended().await;
@@ -162,7 +164,7 @@ async fn a_client_that_takes_nothing_of_one_answer_is_cut_off_though_it_takes_ot
 }
 
 #[tokio::test]
-async fn a_slow_reader_gets_all_of_a_long_answer() {
+async fn a_slow_reader_receives_all_of_a_long_response() {
     let limits = Limits { http_write: Duration::from_secs(1), ..Limits::default() };
     let secured = TlsHarness::with(limits).await;
     let token = secured.harness.token("ann");
@@ -182,7 +184,7 @@ async fn a_slow_reader_gets_all_of_a_long_answer() {
 }
 
 #[tokio::test]
-async fn an_idle_connection_and_one_that_asks_nothing_end() {
+async fn idle_connections_and_connections_without_a_request_time_out() {
     let limits = Limits {
         http_head: Duration::from_millis(400),
         http_idle: Duration::from_secs(3),
@@ -192,14 +194,14 @@ async fn an_idle_connection_and_one_that_asks_nothing_end() {
     secured.open(64 * 1024).await.ended().await;
     let mut idle = secured.open(64 * 1024).await;
     assert_eq!(idle.get("/nowhere", "none").await.status(), StatusCode::NOT_FOUND);
-    // Longer than a first request may take.
+    // Longer than the timeout for the first request.
     tokio::time::sleep(Duration::from_millis(600)).await;
     assert_eq!(idle.get("/nowhere", "none").await.status(), StatusCode::NOT_FOUND);
     idle.ended().await;
 }
 
 #[tokio::test]
-async fn a_stranger_is_told_to_go_after_so_many_requests() {
+async fn an_unauthenticated_client_gets_goaway_after_the_request_limit() {
     let secured = TlsHarness::with(Limits::default()).await;
     let mut client = secured.open(64 * 1024).await;
     for _ in 0..32 {

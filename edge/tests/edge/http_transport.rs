@@ -1,4 +1,4 @@
-//! Events without a WebSocket: server-sent events and long polls.
+//! Event delivery without a WebSocket: server-sent events and long polling.
 
 use std::net::SocketAddr;
 
@@ -42,11 +42,11 @@ impl Events {
     async fn line(&mut self) -> String {
         let mut line = String::new();
         let read = tokio::time::timeout(TIMEOUT, self.lines.read_line(&mut line)).await;
-        assert_ne!(read.expect("a line in time").unwrap(), 0, "the stream has ended");
+        assert_ne!(read.expect("a line arrives in time").unwrap(), 0, "the stream has ended");
         line.trim_end().to_owned()
     }
 
-    /// The next event. The lengths of chunks, between them, are no fields.
+    /// Returns the next event, skipping the chunk sizes of the chunked encoding.
     async fn next(&mut self) -> Value {
         let (mut kind, mut data) = (String::new(), String::new());
         loop {
@@ -88,7 +88,7 @@ fn seqs(answer: &HttpResponse) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn events_go_on_at_another_edge_from_the_last_one_that_came() {
+async fn events_resume_at_another_edge_from_the_last_event_id() {
     let harness = Harness::start().await;
     let other = harness.edge_elsewhere().await;
     let (tea, quiet) = (harness.group("ann", &["bob"]), harness.group("ann", &["bob"]));
@@ -105,7 +105,7 @@ async fn events_go_on_at_another_edge_from_the_last_one_that_came() {
             let seq = 4 + round * 10 + n;
             harness.send_message("ann", tea, &format!("m{seq}"), "hi");
         }
-        // It leaves in the middle, wherever that is.
+        // Disconnect partway through, at a different point in each round.
         all.extend(events.seqs(4 + round * 10 + round).await);
         let edge = edges[round as usize % 2].local_addr();
         events = Events::open(edge, &token, Some(&events.last)).await;
@@ -132,7 +132,7 @@ async fn white_space_in_meta_does_not_break_the_lines_of_an_event() {
 }
 
 #[tokio::test]
-async fn polls_bring_every_message_once_whatever_edge_answers_them() {
+async fn polls_return_every_message_once_across_edges() {
     let harness = Harness::start().await;
     let other = harness.edge_elsewhere().await;
     let tea = harness.group("ann", &["bob"]);
@@ -149,13 +149,16 @@ async fn polls_bring_every_message_once_whatever_edge_answers_them() {
         let edge = if said % 2 == 0 { &harness.edge } else { &other.edge };
         let answer = poll(edge, &token, &format!("wait_ms=10000&cursor={cursor}")).await;
         let again = poll(edge, &token, &format!("wait_ms=10000&cursor={cursor}")).await;
-        assert!(seqs(&again).starts_with(&seqs(&answer)), "the answer may have been lost");
+        assert!(
+            seqs(&again).starts_with(&seqs(&answer)),
+            "a repeated poll returns the same messages, in case the response was lost"
+        );
         all.extend(seqs(&answer));
         cursor = answer.body["cursor"].as_str().unwrap().to_owned();
     }
     assert_eq!(all, (1..=all.len() as u64).collect::<Vec<_>>());
 
-    // Bob joins and reads from the beginning; then they are told what comes while they wait.
+    // Bob joins a new group, and the next poll reports it.
     let more = harness.group("ann", &["bob"]);
     let joined = poll(&harness.edge, &token, &format!("cursor={cursor}")).await;
     let events = joined.body["events"].as_array().unwrap();
@@ -164,7 +167,7 @@ async fn polls_bring_every_message_once_whatever_edge_answers_them() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_poll_is_said() {
+async fn an_invalid_poll_returns_an_error_code() {
     let harness = Harness::with(Limits::default()).await;
     let (ann, bob) = (harness.token("ann"), harness.token("bob"));
     let now = poll(&harness.edge, &ann, "wait_ms=0").await;

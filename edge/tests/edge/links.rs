@@ -1,4 +1,5 @@
-//! The way to the owner: what is asked again, of whom, and what is delivered across a break.
+//! Links from the edge to shard owners: retries, owner changes, and delivery across a broken
+//! stream.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ fn seq(frame: &serde_json::Value) -> u64 {
 }
 
 #[tokio::test]
-async fn what_was_not_answered_is_sent_again_in_order_and_unchanged() {
+async fn unanswered_commands_are_resent_in_order_and_unchanged() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &[]);
     let mut ann = harness.session("ann").await;
@@ -22,7 +23,7 @@ async fn what_was_not_answered_is_sent_again_in_order_and_unchanged() {
     for n in 1..=20 {
         ann.send_message(tea, &format!("m{n}"), "hi").await;
     }
-    until("all have come", || harness.owner.homes().commands.len() == 20).await;
+    until("all commands have arrived", || harness.owner.homes().commands.len() == 20).await;
     {
         let mut homes = harness.owner.homes();
         homes.deaf = false;
@@ -42,7 +43,7 @@ async fn what_was_not_answered_is_sent_again_in_order_and_unchanged() {
 }
 
 #[tokio::test]
-async fn what_was_done_and_not_answered_is_a_duplicate_and_not_an_error() {
+async fn retrying_an_executed_but_unanswered_command_returns_a_duplicate() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &[]);
     let mut ann = harness.session("ann").await;
@@ -59,7 +60,7 @@ async fn what_was_done_and_not_answered_is_a_duplicate_and_not_an_error() {
 }
 
 #[tokio::test]
-async fn a_home_that_does_not_answer_in_time_is_unavailable() {
+async fn an_owner_that_does_not_respond_in_time_is_reported_as_unavailable() {
     let harness =
         Harness::with(Limits { home_deadline: Duration::from_secs(1), ..Limits::default() }).await;
     let tea = harness.group("ann", &[]);
@@ -81,7 +82,7 @@ async fn a_home_that_does_not_answer_in_time_is_unavailable() {
 }
 
 #[tokio::test]
-async fn a_client_that_asks_too_much_at_once_is_not_read_and_loses_nothing() {
+async fn a_session_over_its_request_limit_gets_backpressure_and_loses_nothing() {
     let harness = Harness::with(Limits { requests_per_session: 4, ..Limits::default() }).await;
     let tea = harness.group("ann", &["bob"]);
     let mut ann = harness.session("ann").await;
@@ -89,11 +90,12 @@ async fn a_client_that_asks_too_much_at_once_is_not_read_and_loses_nothing() {
     for n in 1..=30 {
         ann.send_message(tea, &format!("m{n}"), "hi").await;
     }
-    until("four have come", || harness.owner.homes().commands.len() == 4).await;
-    // What another session says later comes, and nothing more of this one.
+    until("four commands have arrived", || harness.owner.homes().commands.len() == 4).await;
+    // A later command from another session arrives, but no further command from this one.
     let mut bob = harness.session("bob").await;
     bob.send_message(tea, "later", "hi").await;
-    until("it has come", || harness.owner.homes().commands.len() >= 5).await;
+    until("the other session's command has arrived", || harness.owner.homes().commands.len() >= 5)
+        .await;
     assert_eq!(harness.owner.homes().commands.len(), 5);
     {
         let mut homes = harness.owner.homes();
@@ -103,13 +105,13 @@ async fn a_client_that_asks_too_much_at_once_is_not_read_and_loses_nothing() {
     let mut last = 0;
     for _ in 1..=30 {
         let next = seq(&ann.next_of("message.ack").await);
-        assert!(next > last, "in the order in which they were said");
+        assert!(next > last, "messages are sequenced in the order sent");
         last = next;
     }
 }
 
 #[tokio::test]
-async fn a_full_shard_says_overloaded() {
+async fn a_full_shard_queue_returns_overloaded() {
     let limits = Limits { requests_per_shard: 4, ..Limits::default() };
     let harness = Harness::with(limits).await;
     let tea = harness.group("ann", &[]);
@@ -126,7 +128,7 @@ async fn a_full_shard_says_overloaded() {
 }
 
 #[tokio::test]
-async fn a_core_that_is_not_the_owner_says_who_is() {
+async fn a_core_that_is_not_the_owner_redirects_to_the_owner() {
     let harness = Harness::start().await;
     for name in ["r1/core/1", "r1/core/2"] {
         {
@@ -150,7 +152,7 @@ async fn a_core_that_is_not_the_owner_says_who_is() {
 }
 
 #[tokio::test]
-async fn after_the_death_of_an_owner_everything_goes_on_with_the_next() {
+async fn sends_and_delivery_continue_after_an_owner_crashes() {
     let mut harness = Harness::start().await;
     let tea = harness.group("ann", &["bob"]);
     let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
@@ -171,7 +173,7 @@ async fn after_the_death_of_an_owner_everything_goes_on_with_the_next() {
 }
 
 #[tokio::test]
-async fn what_the_feed_leaves_out_is_asked_for() {
+async fn changes_missing_from_the_feed_are_fetched() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &["bob"]);
     let mut bob = harness.session("bob").await;
@@ -187,7 +189,7 @@ async fn what_the_feed_leaves_out_is_asked_for() {
 }
 
 #[tokio::test]
-async fn hello_does_not_wait_for_ever_and_what_is_late_is_attached_late() {
+async fn hello_is_sent_after_a_timeout_and_slow_conversations_attach_later() {
     let harness =
         Harness::with(Limits { hello_wait: Duration::from_millis(300), ..Limits::default() }).await;
     let tea = harness.group("ann", &[]);
@@ -195,7 +197,7 @@ async fn hello_does_not_wait_for_ever_and_what_is_late_is_attached_late() {
     harness.owner.homes().end_streams();
     let mut ann = harness.session("ann").await;
     harness.owner.homes().elsewhere = None;
-    until("it is watched", || harness.owner.homes().watchers(tea) == 1).await;
+    until("the conversation is watched", || harness.owner.homes().watchers(tea) == 1).await;
     harness.send_message("ann", tea, "m1", "hi");
     assert_eq!(seq(&ann.next_of("message.new").await), 1);
     let is_send =

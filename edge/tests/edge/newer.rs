@@ -1,5 +1,5 @@
-//! A core of the next minor version beside an edge of this one. The core's bytes come from an
-//! encoder of the test, which appends fields and kinds.
+//! Compatibility of an edge of this version with a core of the next minor version. The core's
+//! frames come from a test encoder that adds unknown fields and kinds.
 
 use wire::change::{Change, Event};
 use wire::codec::{self, Numbered as _, SKIPPABLE, Unknown};
@@ -8,16 +8,16 @@ use wire::stream::FromOwner;
 
 use crate::harness::Harness;
 
-/// A kind of everything that only the next version knows.
+/// A kind number that only the next version knows, used for every enum.
 const NEW_KIND: u16 = 900;
 
-/// What the next version writes behind the fields of this one.
+/// Appends the fields that the next version adds after the known ones.
 fn later(out: &mut Vec<u8>) {
     codec::write(&("a field of the next version", 42u64), out);
 }
 
-/// What a core of the next version sends where one of this version sends `frame`. A form of which
-/// kind and fields are known travels as they are, so any bytes can be sent as an unknown one.
+/// Returns the frames that a core of the next version would send in place of `frame`. An unknown
+/// variant is sent with its kind and fields unchanged, so it can carry arbitrary bytes.
 pub(crate) fn frames(frame: &FromOwner) -> [FromOwner; 3] {
     let mut fields = Vec::new();
     let head = frame.pack(&mut fields);
@@ -42,7 +42,8 @@ fn newer_delivery(Delivery { change, view }: &Delivery) -> Vec<u8> {
     fields
 }
 
-/// A change of members is an event that this version does not know.
+/// Encodes a change as the next version would. Membership changes become an event that this version
+/// does not know.
 fn newer_change(change: &Change) -> Vec<u8> {
     let mut event = Vec::new();
     let mut head = change.event.pack(&mut event);
@@ -58,7 +59,7 @@ fn newer_change(change: &Change) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn an_edge_delivers_what_it_knows_of_a_newer_core_and_passes_over_the_rest() {
+async fn an_edge_delivers_known_events_from_a_newer_core_and_skips_the_rest() {
     let harness = Harness::start().await;
     harness.owner.homes().newer = true;
     let tea = harness.group("ann", &["bob"]);
@@ -66,14 +67,14 @@ async fn an_edge_delivers_what_it_knows_of_a_newer_core_and_passes_over_the_rest
     let seq = |frame: &serde_json::Value| frame["payload"]["seq"].as_u64().unwrap();
     harness.send_message("bob", tea, "m1", "hi");
     assert_eq!(seq(&ann.next_of("message.new").await), 1);
-    // An event of the next version stands between two messages.
+    // An unknown event between two messages.
     harness.change("ann", tea, &["eve"], &[]);
     harness.send_message("bob", tea, "m2", "hi");
     assert_eq!(seq(&ann.next_of("message.new").await), 2);
     ann.send_message(tea, "m3", "hi").await;
     assert_eq!(seq(&ann.next_of("message.ack").await), 3);
     assert_eq!(seq(&ann.next_of("message.new").await), 3);
-    // After a break it watches from behind the event that it does not know.
+    // After the stream breaks, the edge resumes watching after the unknown event.
     harness.owner.homes().end_streams();
     harness.send_message("bob", tea, "m4", "hi");
     assert_eq!(seq(&ann.next_of("message.new").await), 4);

@@ -1,4 +1,4 @@
-//! An edge with more work than it can do.
+//! Load shedding at an overloaded edge.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -15,12 +15,12 @@ use wire::signal::Signal;
 use crate::harness::{Harness, until};
 use crate::socket::{Client, http};
 
-/// Tasks that always have something to do, and how long each works when it has its turn. Whatever
-/// else is due waits behind all of them.
+/// Number of tasks that are always ready, and how long each runs per poll. Every other task has to
+/// wait for all of them.
 const BUSY_TASKS: u32 = 70;
 const BUSY_FOR: Duration = Duration::from_millis(4);
 
-/// A runtime of one worker, which looks often whether there is something from outside.
+/// Builds a runtime with one worker that polls for I/O events frequently.
 fn runtime() -> Runtime {
     Builder::new_multi_thread().worker_threads(1).event_interval(8).enable_all().build().unwrap()
 }
@@ -40,8 +40,8 @@ fn keep_busy(runtime: &Runtime, is_over: &Arc<AtomicBool>) {
 }
 
 #[test]
-fn an_edge_that_is_late_takes_messages_and_sheds_the_rest_until_it_is_not() {
-    // The clients and everybody else have a runtime of their own, and time.
+fn an_overloaded_edge_accepts_messages_and_sheds_other_work_until_it_recovers() {
+    // The clients and the other nodes use a separate runtime that is not overloaded.
     let (others, late) = (runtime(), runtime());
     let harness = others.block_on(Harness::start());
     let (edge, _mesh) = late.block_on(harness.another_edge());
@@ -64,7 +64,7 @@ async fn chat(harness: &Harness, edge: &Edge, mut ann: Client, is_over: &AtomicB
     let path = format!("/v1/conversations/{tea}/messages");
     let history =
         async || http(edge.local_addr(), "GET", &path, Some(&harness.token("ann")), "").await;
-    until("it sheds reads", || edge.status().shed.contains(&Work::Reads)).await;
+    until("the edge sheds reads", || edge.status().shed.contains(&Work::Reads)).await;
 
     ann.send_message(tea, "m1", "still here").await;
     assert_eq!(ann.next_of("message.ack").await["payload"]["seq"], 1);
@@ -75,16 +75,21 @@ async fn chat(harness: &Harness, edge: &Edge, mut ann: Client, is_over: &AtomicB
     let refused = history().await;
     assert_eq!((refused.status, &refused.body["code"]), (503, &json!("overloaded")));
     assert!(refused.head.contains("retry-after"));
-    assert_eq!(harness.owner.homes().signals, [], "typing is dropped, and the receipt waits");
+    assert_eq!(harness.owner.homes().signals, [], "typing is dropped and the receipt is deferred");
 
     is_over.store(true, Ordering::Relaxed);
-    until("it sheds nothing", || edge.status().shed.is_empty()).await;
-    until("the receipt has come", || !harness.owner.homes().signals.is_empty()).await;
+    until("the edge has stopped shedding", || edge.status().shed.is_empty()).await;
+    until("the receipt has arrived", || !harness.owner.homes().signals.is_empty()).await;
     let is_receipt = |signal: &Signal| matches!(signal, Signal::Receipt { read: true, seq: 1, .. });
     assert!(harness.owner.homes().signals.iter().all(is_receipt));
     assert_eq!(history().await.status, 200);
-    assert_eq!(ann.next_of("presence").await["payload"]["user_id"], "bob", "told late");
+    assert_eq!(
+        ann.next_of("presence").await["payload"]["user_id"],
+        "bob",
+        "the deferred presence update arrives"
+    );
     ann.send(typing).await;
     let is_typing = |signal: &Signal| matches!(signal, Signal::Typing { active: true });
-    until("typing comes", || harness.owner.homes().signals.iter().any(is_typing)).await;
+    until("the typing signal has arrived", || harness.owner.homes().signals.iter().any(is_typing))
+        .await;
 }

@@ -1,5 +1,5 @@
-//! A core as an edge sees it: answers commands, queries and watches with the production rules, in
-//! memory.
+//! A fake core that handles an edge's commands, queries and watches in memory, using the production
+//! rules.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use conversation::inbox::search::{Last, Search};
 use conversation::moving::DecisionContext;
-use conversation::receipts::{self, Said};
+use conversation::receipts::{self, ReportedReceipt};
 use conversation::sequencer::{Conversation, Decision, Outcome};
 use conversation::shard::Starts;
 use mesh::{Channel, Mesh};
@@ -23,33 +23,33 @@ use wire::{ConversationId, ConversationKind, Epoch, Position, RegionId, Slot, Te
 use crate::harness::now_ms;
 use crate::newer;
 
-/// Where it acts.
+/// The region that the fake core serves.
 const REGION: RegionId = RegionId(1);
-/// So many of the largest changes fit into one frame of the mesh.
+/// Number of maximum-size changes that fit into one mesh frame.
 const FRAME_CHANGES: usize = 60;
 
-/// What all owners of a test share, as they would share a store.
+/// State shared by all owners in a test, in place of a store.
 #[derive(Default)]
 pub(crate) struct Homes {
     conversations: HashMap<ConversationId, Home>,
     streams: HashMap<u64, mpsc::Sender<FromOwner>>,
-    /// Terms that came to their end with their region.
+    /// Number of terms that ended through the loss of their region.
     lost: u64,
-    /// Commands are taken and not answered, and nothing is done.
+    /// If set, commands are received but neither executed nor answered.
     pub(crate) deaf: bool,
-    /// Commands are done and not answered.
+    /// If set, commands are executed but not answered.
     pub(crate) mute: bool,
-    /// Feeds are left out.
+    /// If set, changes are omitted from the feed.
     pub(crate) forgetful: bool,
-    /// What it sends is of the next minor version.
+    /// If set, frames are encoded as in the next minor version.
     pub(crate) newer: bool,
-    /// Everyone is told that this one is the owner.
+    /// If set, edges are redirected to this node as the owner.
     pub(crate) elsewhere: Option<wire::NodeId>,
-    /// Commands that came, with their request ids.
+    /// Commands received, with their request IDs.
     pub(crate) commands: Vec<(u64, Command)>,
-    /// Questions that came.
+    /// Queries received.
     pub(crate) queries: Vec<Query>,
-    /// Signals that came.
+    /// Signals received.
     pub(crate) signals: Vec<Signal>,
 }
 
@@ -167,7 +167,7 @@ impl Homes {
         self.conversations.entry(id).or_insert_with(new)
     }
 
-    /// Ends every stream, as an owner does whose term is over.
+    /// Ends every stream, as an owner does at the end of its term.
     pub(crate) fn end_streams(&mut self) {
         for (_, out) in self.streams.drain() {
             out.try_send(FromOwner::End(StreamEnd::Stopping)).unwrap();
@@ -179,8 +179,8 @@ impl Homes {
         Epoch(1 + self.lost)
     }
 
-    /// The owner's region is lost, and with it what is behind this change; a later term goes on
-    /// there.
+    /// Simulates the loss of the owner's region. Changes after `after_ver` are discarded, and a new
+    /// term continues from there.
     pub(crate) fn lose(&mut self, id: ConversationId, after_ver: u64) {
         self.end_streams();
         self.lost += 1;
@@ -194,12 +194,12 @@ impl Homes {
         }
     }
 
-    /// Who watches a conversation.
+    /// Returns the number of streams that watch a conversation.
     pub(crate) fn watchers(&mut self, id: ConversationId) -> usize {
         self.home(id).watchers.len()
     }
 
-    /// As if some user had sent it through another edge.
+    /// Executes a command as if a user had sent it through another edge.
     pub(crate) fn command(
         &mut self,
         world: &World,
@@ -218,7 +218,9 @@ impl Homes {
         };
         let outcome = match home.rules.decide(moment, actor, command, None) {
             Decision::Refuse(refusal) => return Err(refusal),
-            Decision::Moved(_) | Decision::NeedsReload => unreachable!("nothing moves here"),
+            Decision::Moved(_) | Decision::NeedsReload => {
+                unreachable!("conversations never move in these tests")
+            }
             Decision::Already(outcome) => {
                 return Ok(home.rules.answer(outcome, REGION, Some(&actor.user)));
             }
@@ -284,7 +286,7 @@ impl Homes {
     fn signal(&mut self, actor: &Actor, id: ConversationId, signal: Signal) {
         let Signal::Receipt { read, seq, private } = signal else { return };
         let home = self.home(id);
-        let (said, head_seq) = (Said { read, seq, private }, home.rules.head_seq());
+        let (said, head_seq) = (ReportedReceipt { read, seq, private }, home.rules.head_seq());
         let Some(news) = home.rules.receive_receipt(actor, said, head_seq) else { return };
         home.receipts.extend(news.receipts);
         let watchers = home.watchers.clone();
@@ -403,7 +405,9 @@ impl Homes {
                 Answer::ConversationCount(u32::try_from(home.rules.inbox().count()).unwrap())
             }
             Query::Receipts { seq: _ } => {
-                let Some(actor) = actor else { panic!("an edge asks in a user's name") };
+                let Some(actor) = actor else {
+                    panic!("an edge always queries on behalf of a user")
+                };
                 let told = home.receipts.clone();
                 let members = receipts::of_members(home.rules.members().keys(), told, &actor.user);
                 Answer::Receipts { members, read_count: None }
@@ -421,7 +425,7 @@ impl Homes {
 }
 
 impl Homes {
-    /// A page of an inbox, with the heads as they are.
+    /// Returns a page of an inbox, using the current heads.
     fn recent(&mut self, own: ConversationId, after: Option<InboxCursor>, limit: usize) -> Answer {
         let mut search = Search::new(self.home(own).rules.inbox().clone(), after, limit);
         loop {

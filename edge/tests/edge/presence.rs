@@ -1,4 +1,4 @@
-//! Who is told that somebody is there.
+//! Delivery of presence updates.
 
 use std::time::{Duration, Instant};
 
@@ -8,14 +8,14 @@ use wire::command::UserCommand;
 use crate::harness::{Harness, tenant, until, user};
 use crate::socket::{Client, http};
 
-/// The state of a user, as the next `presence` says.
+/// Returns the user and state in the next `presence` event.
 async fn hears(client: &mut Client) -> (String, String) {
     let payload = client.next_of("presence").await["payload"].clone();
     let text = |field: &str| payload[field].as_str().unwrap().to_owned();
     (text("user_id"), text("state"))
 }
 
-/// Waits until a user is so. What comes before may have been true for a moment.
+/// Waits until a user is in `state`, skipping transient states before it.
 async fn becomes(client: &mut Client, who: &str, state: &str) {
     while hears(client).await != is(who, state) {}
 }
@@ -33,7 +33,7 @@ async fn set(client: &mut Client, state: &str) {
 }
 
 #[tokio::test]
-async fn who_watches_is_told_of_each_at_once_and_then_of_every_change() {
+async fn a_watcher_receives_the_current_state_and_then_every_change() {
     let harness = Harness::start().await;
     let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
     set(&mut bob, "away").await;
@@ -45,17 +45,17 @@ async fn who_watches_is_told_of_each_at_once_and_then_of_every_change() {
     assert_eq!(hears(&mut ann).await, is("bob", "dnd"));
     let mut phone = harness.session("bob").await;
     set(&mut bob, "invisible").await;
-    assert_eq!(hears(&mut ann).await, is("bob", "online"), "the phone is there");
+    assert_eq!(hears(&mut ann).await, is("bob", "online"), "the phone is online");
     set(&mut phone, "invisible").await;
     assert_eq!(hears(&mut ann).await, is("bob", "offline"));
     ask(&mut ann, "presence.unwatch", &["bob"]).await;
     set(&mut phone, "online").await;
     ask(&mut ann, "presence.watch", &["cid"]).await;
-    assert_eq!(hears(&mut ann).await, is("cid", "offline"), "nothing of bob");
+    assert_eq!(hears(&mut ann).await, is("cid", "offline"), "no update about bob arrives");
 }
 
 #[tokio::test]
-async fn a_user_who_is_back_within_a_moment_was_never_gone_and_one_who_is_not_was_last_seen_then() {
+async fn a_quick_reconnect_is_hidden_and_a_disconnect_reports_last_seen() {
     let harness = Harness::start().await;
     let (mut ann, bob) = (harness.session("ann").await, harness.session("bob").await);
     ask(&mut ann, "presence.watch", &["bob"]).await;
@@ -63,7 +63,7 @@ async fn a_user_who_is_back_within_a_moment_was_never_gone_and_one_who_is_not_wa
     drop(bob);
     let mut bob = harness.session("bob").await;
     set(&mut bob, "dnd").await;
-    assert_eq!(hears(&mut ann).await, is("bob", "dnd"), "not offline before");
+    assert_eq!(hears(&mut ann).await, is("bob", "dnd"), "bob was not reported as offline first");
     drop(bob);
     let gone = ann.next_of("presence").await["payload"].clone();
     assert_eq!((&gone["user_id"], &gone["state"]), (&json!("bob"), &json!("offline")));
@@ -71,7 +71,7 @@ async fn a_user_who_is_back_within_a_moment_was_never_gone_and_one_who_is_not_wa
 }
 
 #[tokio::test]
-async fn both_sides_of_a_direct_conversation_hear_of_each_other_without_asking() {
+async fn users_in_a_direct_conversation_watch_each_other_automatically() {
     let harness = Harness::start().await;
     let direct = harness.world.direct_id(&tenant("demo"), &user("ann"), &user("bob")).unwrap();
     harness.elsewhere("ann", direct, UserCommand::OpenDirect { with: user("bob") });
@@ -82,7 +82,7 @@ async fn both_sides_of_a_direct_conversation_hear_of_each_other_without_asking()
 }
 
 #[tokio::test]
-async fn another_tenants_user_of_the_same_name_is_never_there() {
+async fn a_user_of_the_same_name_in_another_tenant_appears_offline() {
     let harness = Harness::start().await;
     let _bob = harness.session("bob").await;
     let token = harness.token_of("other", "eve", 3_600);
@@ -96,7 +96,7 @@ async fn another_tenants_user_of_the_same_name_is_never_there() {
 }
 
 #[tokio::test]
-async fn a_session_watches_a_thousand_users_and_gets_an_answer_for_each() {
+async fn a_session_can_watch_a_thousand_users_and_receives_each_state() {
     let harness = Harness::start().await;
     let mut ann = harness.session("ann").await;
     let names: Vec<String> = (0..1_000).map(|n| format!("u{n}")).collect();
@@ -113,9 +113,10 @@ async fn a_session_watches_a_thousand_users_and_gets_an_answer_for_each() {
     assert_eq!(hears(&mut ann).await, is("one-more", "offline"));
 }
 
-/// As in the model of a client that reads nothing for a while: what it was not told is told again.
+/// Mirrors the model of a client that stops reading for a while: the updates that it missed are
+/// sent again.
 #[tokio::test]
-async fn a_client_that_was_too_slow_for_changes_knows_in_the_end_how_everybody_is() {
+async fn a_slow_client_eventually_receives_the_current_state_of_every_user() {
     let limits = hearth_edge::Limits { outbox_events: 4, ..hearth_edge::Limits::default() };
     let harness = Harness::with(limits).await;
     let mut ann = harness.session("ann").await;
@@ -139,7 +140,7 @@ async fn a_client_that_was_too_slow_for_changes_knows_in_the_end_how_everybody_i
 }
 
 #[tokio::test]
-async fn a_session_that_has_ended_leaves_nothing_behind() {
+async fn watches_end_with_their_session() {
     let harness = Harness::start().await;
     let mut ann = harness.session("ann").await;
     ask(&mut ann, "presence.watch", &["bob"]).await;
@@ -150,11 +151,7 @@ async fn a_session_that_has_ended_leaves_nothing_behind() {
     let mut bob = harness.session("bob").await;
     set(&mut bob, "away").await;
     ask(&mut again, "presence.watch", &["cid"]).await;
-    assert_eq!(
-        hears(&mut again).await,
-        is("cid", "offline"),
-        "the new session did not ask for bob"
-    );
+    assert_eq!(hears(&mut again).await, is("cid", "offline"), "the new session does not watch bob");
 }
 
 async fn call(harness: &Harness, method: &str, path: &str, who: &str, body: &str) {
@@ -164,7 +161,7 @@ async fn call(harness: &Harness, method: &str, path: &str, who: &str, body: &str
 }
 
 #[tokio::test]
-async fn who_blocks_somebody_and_who_is_blocked_are_not_there_for_each_other() {
+async fn a_block_makes_both_users_appear_offline_to_each_other() {
     let harness = Harness::start().await;
     let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
     ask(&mut ann, "presence.watch", &["bob"]).await;
@@ -183,11 +180,11 @@ async fn who_blocks_somebody_and_who_is_blocked_are_not_there_for_each_other() {
     assert_eq!(hears(&mut later).await, is("ann", "offline"));
     call(&harness, "DELETE", "/v1/blocks/bob", "ann", "").await;
     assert_eq!(hears(&mut ann).await, is("bob", "online"));
-    assert_eq!(hears(&mut bob).await, is("ann", "dnd"), "and nothing before");
+    assert_eq!(hears(&mut bob).await, is("ann", "dnd"), "no earlier update was delivered");
 }
 
 #[tokio::test]
-async fn when_somebody_was_last_seen_is_shown_only_as_long_as_they_allow_it() {
+async fn last_seen_is_shown_only_while_the_user_allows_it() {
     let harness = Harness::start().await;
     let mut ann = harness.session("ann").await;
     let (bob, cid) = (harness.session("bob").await, harness.session("cid").await);
@@ -203,7 +200,7 @@ async fn when_somebody_was_last_seen_is_shown_only_as_long_as_they_allow_it() {
     drop(cid);
     let gone = ann.next_of("presence").await["payload"].clone();
     assert!(gone["last_seen_ms"].is_u64(), "{gone}");
-    // Nobody follows the stream of a user who is not there.
+    // No edge watches the user stream of an offline user.
     call(&harness, "PATCH", "/v1/users/me", "cid", hide).await;
     let began = Instant::now();
     loop {

@@ -1,4 +1,4 @@
-//! An edge behind proxies: whom it believes, and for whom a connection counts.
+//! An edge behind proxies: which peers it trusts, and which address a connection is attributed to.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use crate::tls::{Certificate, secure};
 
 const REQUEST: &[u8] = b"GET /nowhere HTTP/1.1\r\nhost: x\r\n\r\n";
 
-/// Everybody on this machine is a proxy.
+/// Trusts every loopback address as a proxy.
 fn here(header: ProxyHeader) -> Proxies {
     Proxies { networks: vec!["127.0.0.0/8".parse().unwrap()], header }
 }
 
-/// Someone else is.
+/// Trusts only proxies on another network.
 fn elsewhere() -> Proxies {
     Proxies { networks: vec!["10.0.0.0/8".parse().unwrap()], header: ProxyHeader::ProxyV2 }
 }
@@ -28,7 +28,7 @@ fn one_each() -> Limits {
     Limits { connections_per_address: 1, ..Limits::default() }
 }
 
-/// A PROXY header, version 2, for a client at this address.
+/// Returns a PROXY protocol v2 header for the client address `192.0.2.<last>`.
 fn header(last: u8) -> Vec<u8> {
     let signature = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c";
     [&signature[..], &[192, 0, 2, last], &[127, 0, 0, 1], &[1, 1, 1, 187]].concat()
@@ -40,7 +40,7 @@ async fn open(edge: SocketAddr, header: &[u8]) -> net::Stream {
     stream
 }
 
-/// What is answered to a request, if anything is.
+/// Sends a request and returns the status code, or `None` if there is no response.
 async fn ask(stream: &mut net::Stream) -> Option<u16> {
     let _ = stream.write_all(REQUEST).await;
     answer(stream).await
@@ -54,20 +54,24 @@ async fn answer(stream: &mut net::Stream) -> Option<u16> {
 }
 
 #[tokio::test]
-async fn a_connection_counts_for_the_address_that_a_proxy_names() {
+async fn a_connection_is_attributed_to_the_address_in_the_proxy_header() {
     let harness = Harness::behind(one_each(), None, here(ProxyHeader::ProxyV2)).await;
     let edge = harness.edge.local_addr();
     let mut first = open(edge, &header(1)).await;
     let mut second = open(edge, &header(2)).await;
     assert_eq!((ask(&mut first).await, ask(&mut second).await), (Some(404), Some(404)));
-    assert_eq!(ask(&mut open(edge, &header(1)).await).await, None, "it has one");
+    assert_eq!(
+        ask(&mut open(edge, &header(1)).await).await,
+        None,
+        "the address has reached its connection limit"
+    );
     drop(first);
     loop {
         if ask(&mut open(edge, &header(1)).await).await == Some(404) {
             break;
         }
     }
-    // Checks of the proxy itself, as many as it likes.
+    // The proxy's own health checks are not limited.
     let own = b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0";
     let mut checks = [open(edge, own).await, open(edge, own).await];
     for check in &mut checks {
@@ -76,7 +80,7 @@ async fn a_connection_counts_for_the_address_that_a_proxy_names() {
 }
 
 #[tokio::test]
-async fn the_word_of_a_proxy_comes_before_tls() {
+async fn the_proxy_header_precedes_the_tls_handshake() {
     let certificate = Certificate::new();
     let tls = Some(certificate.tls(None));
     let harness = Harness::behind(one_each(), tls, here(ProxyHeader::ProxyV2)).await;
@@ -89,7 +93,7 @@ async fn the_word_of_a_proxy_comes_before_tls() {
 }
 
 #[tokio::test]
-async fn a_proxy_that_names_nobody_is_not_served() {
+async fn a_proxy_connection_without_a_valid_header_is_closed() {
     let limits = Limits { http_head: Duration::from_millis(500), ..Limits::default() };
     let harness = Harness::behind(limits, None, here(ProxyHeader::ProxyV2)).await;
     let edge = harness.edge.local_addr();
@@ -101,7 +105,7 @@ async fn a_proxy_that_names_nobody_is_not_served() {
 }
 
 #[tokio::test]
-async fn nobody_else_is_believed() {
+async fn a_proxy_header_from_an_untrusted_peer_is_rejected() {
     let certificate = Certificate::new();
     for proxies in [Proxies::default(), elsewhere()] {
         let plain = Harness::behind(one_each(), None, proxies.clone()).await;
@@ -122,24 +126,24 @@ async fn session(harness: &Harness, forwarded_for: &str) -> Result<Client, HttpR
 }
 
 #[tokio::test]
-async fn behind_an_http_proxy_sessions_count_for_whom_it_forwards() {
+async fn behind_an_http_proxy_sessions_are_attributed_to_the_forwarded_address() {
     let harness = Harness::behind(one_each(), None, here(ProxyHeader::ForwardedFor)).await;
     let ann = session(&harness, "192.0.2.1").await.unwrap();
     let _bob = session(&harness, "192.0.2.2").await.unwrap();
-    // What the client itself wrote into the header stands first, and does not count.
+    // Addresses that the client put in the header come first and are ignored.
     for chain in ["192.0.2.1", "198.51.100.9, 192.0.2.1", "198.51.100.9, 192.0.2.1, 127.0.0.2"] {
         let refused = session(&harness, chain).await.err().unwrap();
         assert_eq!((refused.status, &refused.body["code"]), (429, &"rate_limited".into()));
     }
     assert_eq!(session(&harness, "nobody").await.err().unwrap().status, 400);
     drop(ann);
-    until("her session has ended", || harness.edge.status().sessions == 1).await;
+    until("ann's session has ended", || harness.edge.status().sessions == 1).await;
     loop {
         if session(&harness, "192.0.2.1").await.is_ok() {
             break;
         }
     }
-    // Requests of many come on the connections of the proxy.
+    // The proxy's connections carry the requests of many clients.
     let mut shared =
         [open(harness.edge.local_addr(), b"").await, open(harness.edge.local_addr(), b"").await];
     for stream in &mut shared {
@@ -148,7 +152,7 @@ async fn behind_an_http_proxy_sessions_count_for_whom_it_forwards() {
 }
 
 #[tokio::test]
-async fn behind_an_http_proxy_strangers_count_for_whom_it_forwards() {
+async fn behind_an_http_proxy_unauthenticated_requests_are_limited_by_forwarded_address() {
     let limits = Limits { strangers_per_minute: 1, ..Limits::default() };
     let harness = Harness::behind(limits, None, here(ProxyHeader::ForwardedFor)).await;
     let mut shared = open(harness.edge.local_addr(), b"").await;
@@ -171,9 +175,9 @@ async fn behind_an_http_proxy_strangers_count_for_whom_it_forwards() {
 }
 
 #[tokio::test]
-async fn what_a_stranger_says_of_itself_does_not_count() {
+async fn x_forwarded_for_from_an_untrusted_peer_is_ignored() {
     let harness = Harness::behind(one_each(), None, elsewhere()).await;
     let _first = session(&harness, "192.0.2.1").await.unwrap();
     let mut second = open(harness.edge.local_addr(), b"").await;
-    assert_eq!(ask(&mut second).await, None, "its address has one");
+    assert_eq!(ask(&mut second).await, None, "the peer address has reached its connection limit");
 }

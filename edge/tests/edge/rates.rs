@@ -1,11 +1,11 @@
-//! How much a user may ask.
+//! Per-user rate limits.
 
 use serde_json::{Value, json};
 
 use crate::harness::Harness;
 use crate::socket::{Client, http};
 
-/// The answers to so many frames of one session.
+/// Collects the next `count` responses that are of type `kind` or errors.
 async fn answers(client: &mut Client, kind: &str, count: usize) -> Vec<Value> {
     let mut answers = Vec::new();
     while answers.len() < count {
@@ -18,7 +18,7 @@ async fn answers(client: &mut Client, kind: &str, count: usize) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn messages_over_the_rate_are_refused_with_a_time_and_none_passes_an_earlier_one() {
+async fn messages_over_the_rate_limit_get_a_retry_time_and_are_never_reordered() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &["bob"]);
     let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
@@ -27,7 +27,7 @@ async fn messages_over_the_rate_are_refused_with_a_time_and_none_passes_an_earli
     }
     let answers = answers(&mut ann, "message.ack", 100).await;
     let refused = |frame: &&Value| frame["type"] == "error";
-    let first = answers.iter().find(refused).expect("a burst is 60 messages");
+    let first = answers.iter().find(refused).expect("the burst limit is 60 messages");
     assert_eq!(first["payload"]["code"], "rate_limited");
     assert!(first["payload"]["retry_after_ms"].as_u64().is_some_and(|ms| ms >= 500), "{first}");
     let acked: Vec<&str> = answers
@@ -36,8 +36,8 @@ async fn messages_over_the_rate_are_refused_with_a_time_and_none_passes_an_earli
         .map(|frame| frame["client_msg_id"].as_str().unwrap())
         .collect();
     let in_order: Vec<String> = (1..=acked.len()).map(|n| format!("m{n}")).collect();
-    assert_eq!(acked, in_order, "the first ones, and no later one before its time");
-    // Others, and whoever has waited, are served.
+    assert_eq!(acked, in_order, "only the earliest messages are accepted, in order");
+    // Other users are unaffected, and the limited user is served again after waiting.
     bob.send_message(tea, "b1", "hi").await;
     assert_eq!(bob.next_of("message.ack").await["client_msg_id"], "b1");
     let mut attempt = 0;
@@ -54,7 +54,7 @@ async fn messages_over_the_rate_are_refused_with_a_time_and_none_passes_an_earli
 }
 
 #[tokio::test]
-async fn changes_of_messages_count_as_messages() {
+async fn amendments_count_toward_the_message_rate_limit() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &[]);
     let mut ann = harness.session("ann").await;
@@ -70,7 +70,10 @@ async fn changes_of_messages_count_as_messages() {
     let answers = answers(&mut ann, "message.ack", 100).await;
     let limited = |frame: &&Value| frame["payload"]["code"] == "rate_limited";
     let refused = answers.iter().filter(limited).count();
-    assert!((1..=41).contains(&refused), "{refused} of 100 behind one of a burst of 60");
+    assert!(
+        (1..=41).contains(&refused),
+        "{refused} of 100 were rejected, with 59 of the burst of 60 left"
+    );
 
     let (edge, token) = (harness.edge.local_addr(), harness.token("ann"));
     let path = format!("/v1/conversations/{tea}/messages/1/reactions/+1");
@@ -86,7 +89,7 @@ async fn changes_of_messages_count_as_messages() {
 }
 
 #[tokio::test]
-async fn frames_requests_and_new_groups_have_rates_of_their_own() {
+async fn frames_requests_and_new_groups_have_separate_rate_limits() {
     let harness = Harness::start().await;
     let mut ann = harness.session("ann").await;
     for _ in 0..400 {
@@ -109,14 +112,14 @@ async fn frames_requests_and_new_groups_have_rates_of_their_own() {
             break;
         }
     }
-    let (made, refused) = refused.expect("no more than 50 at once");
+    let (made, refused) = refused.expect("the burst limit is 50");
     assert!(made >= 50, "{made}");
     assert_eq!((refused.status, &refused.body["code"]), (429, &json!("rate_limited")));
     assert!(refused.head.to_lowercase().contains("retry-after"), "{}", refused.head);
 }
 
 #[tokio::test]
-async fn a_user_has_ten_sessions_a_type_of_device_and_hears_so_before_the_upgrade() {
+async fn the_limit_of_ten_sessions_per_device_type_is_reported_before_the_upgrade() {
     let harness = Harness::start().await;
     let (edge, token) = (harness.edge.local_addr(), harness.token("ann"));
     let mut sessions = Vec::new();
@@ -125,19 +128,19 @@ async fn a_user_has_ten_sessions_a_type_of_device_and_hears_so_before_the_upgrad
     }
     let refused = Client::open(edge, &token).await.err().expect("a refusal");
     assert_eq!((refused.status, &refused.body["code"]), (429, &json!("rate_limited")));
-    // A browser sees no reason of an upgrade, so the token says it first.
+    // A browser cannot see why an upgrade failed, so the token request already returns the error.
     let refused = http(edge, "POST", "/v1/ws/token", Some(&token), "").await;
     assert_eq!((refused.status, &refused.body["code"]), (429, &json!("rate_limited")));
     let phone =
         http(edge, "POST", "/v1/ws/token", Some(&token), r#"{"device_id":"phone-1"}"#).await;
-    assert_eq!(phone.status, 200, "another type of device has its own ten");
+    assert_eq!(phone.status, 200, "each device type has its own limit of ten");
     drop(sessions.pop());
     crate::harness::until("the session has ended", || harness.edge.status().sessions < 10).await;
     harness.session("ann").await;
 }
 
 #[tokio::test]
-async fn large_frames_that_wait_for_their_users_turn_come_whole_and_in_order() {
+async fn throttled_large_frames_arrive_intact_and_in_order() {
     const MESSAGES: u64 = 40;
     let harness = Harness::start().await;
     let tea = harness.group("ann", &[]);
@@ -145,7 +148,7 @@ async fn large_frames_that_wait_for_their_users_turn_come_whole_and_in_order() {
     for _ in 0..8 {
         sessions.push(harness.session("ann").await);
     }
-    // Together twenty times what passes without a wait.
+    // In total, twenty times the number of bytes that can be sent without throttling.
     let body = |seq: u64| format!("{seq:0>15000}");
     for seq in 1..=MESSAGES {
         sessions[0].send_message(tea, &format!("m{seq}"), &body(seq)).await;

@@ -1,4 +1,4 @@
-//! What sessions say and hear of reading.
+//! Sending and receiving read and delivery receipts.
 
 use serde_json::{Value, json};
 use wire::ConversationId;
@@ -20,7 +20,7 @@ fn told(frame: &Value) -> (&str, &str, u64) {
 }
 
 #[tokio::test]
-async fn members_and_the_users_other_sessions_hear_how_far_somebody_is() {
+async fn receipts_reach_other_members_and_the_users_other_sessions() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &["bob"]);
     let mut ann = harness.session("ann").await;
@@ -33,7 +33,8 @@ async fn members_and_the_users_other_sessions_hear_how_far_somebody_is() {
     for client in [&mut ann, &mut desk] {
         assert_eq!(told(&client.next_of("receipt").await), ("bob", "delivered", 9));
     }
-    // The edge passes on the last of these, and of the other session nothing that is old.
+    // The edge forwards the latest of these receipts, and drops the stale one from the other
+    // session.
     for seq in 1..=7 {
         send_receipt(&mut phone, tea, "read", seq).await;
     }
@@ -44,7 +45,7 @@ async fn members_and_the_users_other_sessions_hear_how_far_somebody_is() {
     phone.send(json!({"id": "p", "type": "ping"})).await;
     let mut next = phone.next().await.unwrap();
     while next["type"] != "pong" {
-        assert_ne!(next["type"], "receipt", "it has said so itself: {next}");
+        assert_ne!(next["type"], "receipt", "a session does not receive its own receipt: {next}");
         next = phone.next().await.unwrap();
     }
     let path = format!("/v1/conversations/{tea}/receipts");
@@ -54,7 +55,7 @@ async fn members_and_the_users_other_sessions_hear_how_far_somebody_is() {
 }
 
 #[tokio::test]
-async fn a_receipt_that_is_none_is_refused() {
+async fn an_invalid_receipt_is_rejected() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &[]);
     let mut ann = harness.session("ann").await;
@@ -69,7 +70,7 @@ async fn a_receipt_that_is_none_is_refused() {
 }
 
 #[tokio::test]
-async fn who_does_not_show_what_they_read_is_not_shown_what_others_do() {
+async fn a_user_who_hides_read_receipts_does_not_see_those_of_others() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &["bob"]);
     let edge = harness.edge.local_addr();
@@ -95,7 +96,7 @@ async fn who_does_not_show_what_they_read_is_not_shown_what_others_do() {
         assert_eq!(read, shown, "{who}: {}", page.body);
         assert!(members.iter().all(|member| member["delivered_seq"].as_u64() >= Some(2)));
     }
-    // From their next receipt on, if they change their mind.
+    // Enabling receipts again takes effect from the user's next receipt.
     let show = r#"{"settings":{"read_receipts":true}}"#;
     http(edge, "PATCH", "/v1/users/me", Some(&harness.token("bob")), show).await;
     bob.next_of("user.updated").await;

@@ -1,4 +1,4 @@
-//! What the edges of a region know of each other, and what many sessions ask together.
+//! State shared between the edges of a region, and reads shared between sessions.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ async fn open(edge: &hearth_edge::Edge, token: &str) -> Result<Client, HttpRespo
 }
 
 #[tokio::test]
-async fn a_user_sees_their_devices_and_ends_the_sessions_of_one_at_whatever_edge() {
+async fn a_user_can_list_devices_and_end_a_devices_sessions_on_all_edges() {
     let harness = Harness::start().await;
     let (other, _mesh) = harness.another_edge().await;
     let (phone, web) = (harness.token_for("ann", "phone"), harness.token_for("ann", "web"));
@@ -43,12 +43,14 @@ async fn a_user_sees_their_devices_and_ends_the_sessions_of_one_at_whatever_edge
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, both_are_known).await.expect("both edges tell their sessions");
+    tokio::time::timeout(TIMEOUT, both_are_known)
+        .await
+        .expect("both edges register their sessions");
     let remove = |path: &'static str| http(other.local_addr(), "DELETE", path, Some(&web), "");
     assert_eq!(remove("/v1/devices/phone").await.status, 204);
     assert_eq!((there.closed().await, here.closed().await), (Some(4003), Some(4003)));
     assert_eq!(devices().await, ["tablet", "web"]);
-    assert_eq!(remove("/v1/devices/phone").await.status, 204, "there is none any more");
+    assert_eq!(remove("/v1/devices/phone").await.status, 204, "the device is already removed");
     for session in [&mut stays, &mut of_bob] {
         session.send(json!({"type": "ping"})).await;
         assert_eq!(session.next_of("pong").await["type"], "pong");
@@ -56,7 +58,7 @@ async fn a_user_sees_their_devices_and_ends_the_sessions_of_one_at_whatever_edge
 }
 
 #[tokio::test]
-async fn a_user_has_no_more_sessions_at_two_edges_than_at_one() {
+async fn the_session_limit_applies_across_the_edges_of_a_region() {
     let harness = Harness::start().await;
     let (other, _mesh) = harness.another_edge().await;
     until("both edges know each other", || {
@@ -70,11 +72,12 @@ async fn a_user_has_no_more_sessions_at_two_edges_than_at_one() {
         sessions.push(open(edge, &token).await.unwrap());
     }
     for edge in [&harness.edge, &other] {
-        let refused = open(edge, &token).await.err().expect("an eleventh phone");
+        let refused =
+            open(edge, &token).await.err().expect("an eleventh phone session is rejected");
         assert_eq!((refused.status, &refused.body["code"]), (429, &json!("rate_limited")));
     }
-    open(&other, &harness.token_for("ann", "web")).await.expect("another type of device");
-    // A session that has ended makes room, also at the other edge.
+    open(&other, &harness.token_for("ann", "web")).await.expect("another device type is accepted");
+    // Ending a session frees capacity, even at the other edge.
     drop(sessions.remove(0));
     let again = async {
         while open(&other, &token).await.is_err() {
@@ -84,11 +87,11 @@ async fn a_user_has_no_more_sessions_at_two_edges_than_at_one() {
     tokio::time::timeout(TIMEOUT, again).await.expect("there is room again");
 }
 
-/// As after the death of their edge: they come together, and all miss the same.
+/// Simulates the crash of an edge: its clients reconnect together and all miss the same messages.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_thousand_sessions_that_come_back_read_the_missing_page_about_once() {
+async fn two_thousand_reconnecting_sessions_share_the_reads_of_a_missing_page() {
     const USERS: usize = 200;
-    // All of them come from one address.
+    // All clients connect from the same address.
     let harness = Harness::with(Limits {
         strangers_per_minute: 10_000,
         connections_per_address: 10_000,
@@ -106,7 +109,7 @@ async fn two_thousand_sessions_that_come_back_read_the_missing_page_about_once()
         let edge = harness.edge.clone();
         async move {
             let mut client = open(&edge, &token).await.unwrap();
-            // Each has read a little more or less.
+            // Each client resumes from a slightly different position.
             client.sync(tea, (n % 7) as u64).await;
             let (seqs, done) = client.synced().await;
             assert_eq!(seqs, ((n as u64 % 7) + 1..=30).collect::<Vec<_>>(), "session {n}");
@@ -126,13 +129,14 @@ async fn two_thousand_sessions_that_come_back_read_the_missing_page_about_once()
 }
 
 #[tokio::test]
-async fn an_edge_whose_region_has_no_redis_any_more_serves_as_before() {
+async fn an_edge_keeps_serving_when_redis_is_unreachable() {
     let harness = Harness::start().await;
     let nobody = std::collections::BTreeMap::from([(
         wire::ZoneId(1),
         region_cache::RedisOptions { servers: vec!["127.0.0.1:1".into()], ..Default::default() },
     )]);
-    let away = region_cache::Regional::in_process().with_redis(wire::RegionId(1), nobody).unwrap();
+    let away =
+        region_cache::RegionCache::in_process().with_redis(wire::RegionId(1), nobody).unwrap();
     let (edge, _mesh) = harness.another_edge_with(&away).await;
     let tea = harness.group("ann", &["bob"]);
     let (ann, bob) = (harness.token_for("ann", "phone"), harness.token("bob"));

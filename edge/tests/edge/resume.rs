@@ -1,4 +1,4 @@
-//! Sessions that go on at another edge, and sessions that outlive their token.
+//! Resuming a session at another edge, and renewing a session's token.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use wire::command::UserCommand;
 use crate::harness::{Harness, now_ms};
 use crate::socket::Client;
 
-/// A session, and its ticket.
+/// Opens a session and returns it with its resume ticket.
 async fn open(harness: &Harness, edge: &Edge, user: &str) -> (Client, Value) {
     let mut client = Client::open(edge.local_addr(), &harness.token(user)).await.unwrap();
     let hello = client.next().await.unwrap();
@@ -22,7 +22,8 @@ fn resume(ticket: &Value, conversation: ConversationId, after_ver: u64) -> Value
     json!({"id": "r", "type": "resume", "payload": {"ticket": ticket, "after_ver": after_ver}})
 }
 
-/// The code of the `error` that answers a `resume`. The session lives on.
+/// Returns the code of the `error` response to a `resume`, and checks that the session is still
+/// open.
 async fn refused(client: &mut Client) -> Value {
     let error = client.next_of("error").await;
     assert_eq!(error["re"], "r");
@@ -32,7 +33,7 @@ async fn refused(client: &mut Client) -> Value {
 }
 
 #[tokio::test]
-async fn a_phone_goes_on_at_another_edge_and_its_old_session_ends() {
+async fn resuming_at_another_edge_ends_the_old_session() {
     let harness = Harness::start().await;
     let other = harness.edge_elsewhere().await;
     let tea = harness.group("ann", &["bob"]);
@@ -43,7 +44,8 @@ async fn a_phone_goes_on_at_another_edge_and_its_old_session_ends() {
     }
     harness.send_message("ann", tea, "m4", "while the phone is between two networks");
     let (mut new, next) = open(&harness, &other.edge, "bob").await;
-    // It has message 3, which is change 4. More is said in the moment before the edge knows that.
+    // The client has message 3, which is change 4. More messages are sent before the edge receives
+    // that position.
     for n in 5..=40 {
         harness.send_message("ann", tea, &format!("m{n}"), "hi");
     }
@@ -58,7 +60,7 @@ async fn a_phone_goes_on_at_another_edge_and_its_old_session_ends() {
     }
     assert_eq!(seqs, (4..=41).collect::<Vec<_>>());
 
-    // The ticket is used, here and there; the next one is good.
+    // Both edges reject the used ticket. The new ticket is valid.
     for edge in [&harness.edge, &other.edge] {
         let (mut again, _) = open(&harness, edge, "bob").await;
         again.send(resume(&ticket, tea, 4)).await;
@@ -71,7 +73,7 @@ async fn a_phone_goes_on_at_another_edge_and_its_old_session_ends() {
 }
 
 #[tokio::test]
-async fn a_ticket_of_an_edge_that_is_gone_is_taken_once_by_another() {
+async fn a_ticket_from_a_crashed_edge_is_accepted_once_by_another_edge() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &["bob"]);
     let other = harness.edge_elsewhere().await;
@@ -87,7 +89,7 @@ async fn a_ticket_of_an_edge_that_is_gone_is_taken_once_by_another() {
 }
 
 #[tokio::test]
-async fn a_ticket_of_another_user_or_none_at_all_leaves_the_session_as_a_new_one() {
+async fn an_invalid_or_foreign_ticket_leaves_the_session_usable_as_a_new_one() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &["bob"]);
     let (_ann, anns) = open(&harness, &harness.edge, "ann").await;
@@ -103,11 +105,15 @@ async fn a_ticket_of_another_user_or_none_at_all_leaves_the_session_as_a_new_one
     late.send(json!({"type": "ping"})).await;
     late.next_of("pong").await;
     late.send(resume(&ticket, tea, 1)).await;
-    assert_eq!(refused(&mut late).await, "resume_invalid", "only as the first frame");
+    assert_eq!(
+        refused(&mut late).await,
+        "resume_invalid",
+        "resume is only allowed as the first frame"
+    );
 }
 
 #[tokio::test]
-async fn a_session_outlives_its_token_when_it_is_shown_another_one_of_its_user() {
+async fn a_session_can_be_extended_with_a_new_token_of_the_same_user() {
     let harness = Harness::with(Limits::default()).await;
     let edge = harness.edge.local_addr();
     let short = || harness.token_of("demo", "ann", 3);
@@ -124,14 +130,14 @@ async fn a_session_outlives_its_token_when_it_is_shown_another_one_of_its_user()
     let answer = renewed.next_of("token.renewed").await;
     assert!(answer["payload"]["expires_at_ms"].as_u64().unwrap() > ends_ms + 60_000);
     assert_eq!(left_alone.closed().await, Some(4001));
-    // Every session's clock is looked at once a second.
+    // Session expiry is checked once per second.
     tokio::time::sleep(Duration::from_millis(2_000)).await;
     renewed.send(json!({"id": "p", "type": "ping"})).await;
     assert_eq!(renewed.next_of("pong").await["re"], "p");
 }
 
 #[tokio::test]
-async fn state_and_watches_of_a_device_go_on_whether_its_old_session_is_open_or_not() {
+async fn presence_and_watches_survive_a_resume_with_or_without_the_old_session() {
     let harness = Harness::start().await;
     let other = harness.edge_elsewhere().await;
     let tea = harness.group("ann", &["bob"]);
@@ -152,7 +158,7 @@ async fn state_and_watches_of_a_device_go_on_whether_its_old_session_is_open_or_
         ann.send(set(state)).await;
         sees(&mut phone, state).await;
     }
-    // A phone that had become visible would count for more than this device.
+    // If the phone had become visible again, its state would take precedence over this device's.
     let (mut desk, _) = open(&harness, &harness.edge, "bob").await;
     desk.send(set("away")).await;
     ann.send(watch("bob")).await;
@@ -160,7 +166,7 @@ async fn state_and_watches_of_a_device_go_on_whether_its_old_session_is_open_or_
 }
 
 #[tokio::test]
-async fn a_member_who_was_removed_and_added_again_while_away_misses_neither_and_goes_on() {
+async fn a_resume_delivers_a_removal_and_readd_that_happened_while_offline() {
     let harness = Harness::start().await;
     let tea = harness.group("ann", &["bob"]);
     let (_, ticket) = open(&harness, &harness.edge, "bob").await;

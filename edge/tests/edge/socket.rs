@@ -1,4 +1,4 @@
-//! A client: a bare WebSocket, and a bare HTTP request.
+//! Minimal WebSocket and HTTP clients.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -17,17 +17,17 @@ use crate::harness::TIMEOUT;
 pub(crate) struct Client {
     pub(crate) stream: WebSocketStream<net::Stream>,
     pub(crate) protocol: Option<String>,
-    /// Read while something else was looked for.
+    /// Frames that were skipped while waiting for another type.
     passed: VecDeque<Value>,
 }
 
-/// An answer of HTTP.
+/// An HTTP response.
 #[derive(Debug)]
 pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     pub(crate) head: String,
     pub(crate) body: Value,
-    /// The body as it came.
+    /// The unparsed body.
     pub(crate) text: String,
 }
 
@@ -43,7 +43,7 @@ impl Client {
         Self::open_over(OsNet.connect(edge).await.unwrap(), headers).await
     }
 
-    /// On a stream of its own.
+    /// Opens a WebSocket over an existing stream.
     pub(crate) async fn open_over(
         stream: net::Stream,
         headers: &[(&'static str, &str)],
@@ -73,7 +73,7 @@ impl Client {
         self.stream.send(Message::text(frame.to_string())).await.unwrap();
     }
 
-    /// Frames that arrive in one piece.
+    /// Sends several frames in a single write.
     pub(crate) async fn send_together<const N: usize>(&mut self, frames: [Value; N]) {
         for frame in frames {
             self.stream.feed(Message::text(frame.to_string())).await.unwrap();
@@ -96,7 +96,7 @@ impl Client {
         self.send(json!({"id": "sync", "type": "sync", "payload": {"after": {conversation.to_string(): after}}})).await;
     }
 
-    /// The next frame; the close code at the end.
+    /// Returns the next frame, or the close code once the connection has closed.
     pub(crate) async fn next(&mut self) -> Result<Value, Option<u16>> {
         if let Some(frame) = self.passed.pop_front() {
             return Ok(frame);
@@ -106,8 +106,9 @@ impl Client {
 
     async fn read(&mut self) -> Result<Value, Option<u16>> {
         loop {
-            let message =
-                tokio::time::timeout(TIMEOUT, self.stream.next()).await.expect("a frame in time");
+            let message = tokio::time::timeout(TIMEOUT, self.stream.next())
+                .await
+                .expect("a frame arrives in time");
             match message {
                 Some(Ok(Message::Text(text))) => return Ok(serde_json::from_str(&text).unwrap()),
                 Some(Ok(Message::Close(close))) => return Err(close.map(|close| close.code.into())),
@@ -117,12 +118,12 @@ impl Client {
         }
     }
 
-    /// The text of the next frame of a type, as it came. Others are lost.
+    /// Returns the raw text of the next frame of type `kind`, discarding other frames.
     pub(crate) async fn text_of(&mut self, kind: &str) -> String {
         let marked = format!("\"type\":\"{kind}\"");
         loop {
             let next = tokio::time::timeout(TIMEOUT, self.stream.next());
-            match next.await.expect("a frame in time") {
+            match next.await.expect("a frame arrives in time") {
                 Some(Ok(Message::Text(text))) if text.contains(&marked) => return text.to_string(),
                 Some(Ok(_)) => {}
                 ended => panic!("{ended:?} before {kind}"),
@@ -130,7 +131,7 @@ impl Client {
         }
     }
 
-    /// The next frame of a type; others are put by.
+    /// Returns the next frame of type `kind`, buffering other frames.
     pub(crate) async fn next_of(&mut self, kind: &str) -> Value {
         if let Some(at) = self.passed.iter().position(|frame| frame["type"] == kind) {
             return self.passed.remove(at).unwrap();
@@ -144,7 +145,7 @@ impl Client {
         }
     }
 
-    /// The seqs of the messages that come before `sync.done`, and that.
+    /// Returns the seqs of the messages received before `sync.done`, and the `sync.done` frame.
     pub(crate) async fn synced(&mut self) -> (Vec<u64>, Value) {
         let mut seqs = Vec::new();
         loop {
@@ -157,7 +158,7 @@ impl Client {
         }
     }
 
-    /// The close code, after whatever comes before.
+    /// Discards frames until the connection closes, and returns the close code.
     pub(crate) async fn closed(&mut self) -> Option<u16> {
         loop {
             if let Err(code) = self.read().await {
@@ -167,7 +168,7 @@ impl Client {
     }
 }
 
-/// One HTTP request on a connection of its own.
+/// Sends one HTTP request on a new connection.
 pub(crate) async fn http(
     edge: SocketAddr,
     method: &str,
@@ -184,14 +185,14 @@ pub(crate) async fn http(
     raw(edge, format!("{head}{body}").as_bytes()).await
 }
 
-/// Any bytes, and the answer to them.
+/// Sends arbitrary bytes on a new connection and parses the HTTP response.
 pub(crate) async fn raw(edge: SocketAddr, bytes: &[u8]) -> HttpResponse {
     let mut tcp = OsNet.connect(edge).await.unwrap();
     tcp.write_all(bytes).await.unwrap();
     let mut answer = Vec::new();
     tokio::time::timeout(TIMEOUT, tcp.read_to_end(&mut answer))
         .await
-        .expect("an answer in time")
+        .expect("a response arrives in time")
         .unwrap();
     let answer = String::from_utf8(answer).unwrap();
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));

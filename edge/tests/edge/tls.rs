@@ -1,4 +1,4 @@
-//! TLS at the edge, as clients see it.
+//! TLS termination at the edge, from a client's point of view.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const NAME: &str = "edge.example.org";
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
 const NEXT_SECRET: &str = "fedcba9876543210fedcba9876543210";
 
-/// A certificate that vouches for itself.
+/// A self-signed certificate.
 pub(crate) struct Certificate {
     der: CertificateDer<'static>,
     pem: String,
@@ -39,7 +39,8 @@ impl Certificate {
         Tls::from_pem(&self.pem, &self.key, tickets).unwrap()
     }
 
-    /// For a client that trusts it, and knows this one version.
+    /// Returns a client configuration that trusts this certificate and supports only one TLS
+    /// version.
     pub(crate) fn client(&self, only: &'static SupportedProtocolVersion) -> Arc<ClientConfig> {
         let mut roots = RootCertStore::empty();
         roots.add(self.der.clone()).unwrap();
@@ -67,7 +68,7 @@ async fn connect(
     secure(OsNet.connect(edge).await?, config).await
 }
 
-/// A request that is no good, its answer, and how the handshake went.
+/// Sends a request, expects a 404, and returns whether the handshake was full or resumed.
 async fn ask(edge: SocketAddr, config: &Arc<ClientConfig>) -> Option<HandshakeKind> {
     let mut stream = connect(edge, config).await.unwrap();
     stream.write_all(b"GET /nowhere HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
@@ -87,7 +88,7 @@ async fn session(harness: &Harness, config: &Arc<ClientConfig>, user: &str) -> C
 }
 
 #[tokio::test]
-async fn users_talk_over_both_versions_and_large_answers_arrive_whole() {
+async fn both_tls_versions_work_and_large_responses_arrive_intact() {
     let certificate = Certificate::new();
     let harness = Harness::serving(Limits::default(), Some(certificate.tls(None))).await;
     let tea = harness.group("ann", &["bob"]);
@@ -101,15 +102,15 @@ async fn users_talk_over_both_versions_and_large_answers_arrive_whole() {
     for n in 0..60 {
         assert_eq!(bob.next_of("message.new").await["payload"]["seq"], n + 1);
     }
-    // A page of a megabyte, at once.
+    // Request a page of about one megabyte.
     bob.sync(tea, 0).await;
     let (seqs, _) = bob.synced().await;
     assert_eq!(seqs, (1..=60).collect::<Vec<u64>>());
 }
 
 #[tokio::test]
-#[allow(clippy::disallowed_types, reason = "a client with a small window")]
-async fn one_who_did_not_read_for_a_while_gets_all_of_it_to_the_last_byte() {
+#[allow(clippy::disallowed_types, reason = "the test needs a socket with a small receive buffer")]
+async fn a_client_that_pauses_reading_still_receives_every_byte() {
     let certificate = Certificate::new();
     let limits = Limits {
         heartbeat: Duration::from_secs(3_600),
@@ -128,7 +129,7 @@ async fn one_who_did_not_read_for_a_while_gets_all_of_it_to_the_last_byte() {
     let mut bob = Client::open_over(net::Stream::boxed(stream), &headers).await.unwrap();
     assert_eq!(bob.next().await.unwrap()["type"], "hello");
     let body = "x".repeat(16_000);
-    // More than the kernel keeps for a socket.
+    // More data than the kernel buffers for a socket.
     for n in 0..600 {
         harness.send_message("ann", tea, &format!("m{n}"), &body);
     }
@@ -139,7 +140,7 @@ async fn one_who_did_not_read_for_a_while_gets_all_of_it_to_the_last_byte() {
 }
 
 #[tokio::test]
-async fn a_client_returns_with_a_ticket_to_any_edge_that_has_the_secret() {
+async fn a_tls_session_resumes_at_any_edge_that_has_the_ticket_secret() {
     let certificate = Certificate::new();
     let both = format!("{NEXT_SECRET}\n{SECRET}\n");
     let first = Harness::serving(Limits::default(), Some(certificate.tls(Some(SECRET)))).await;
@@ -150,7 +151,8 @@ async fn a_client_returns_with_a_ticket_to_any_edge_that_has_the_secret() {
         let client = certificate.client(only);
         assert_eq!(ask(first, &client).await, Some(HandshakeKind::Full));
         assert_eq!(ask(second, &client).await, Some(HandshakeKind::Resumed), "{only:?}");
-        // The second edge seals with the next secret, which the first does not know yet.
+        // The second edge encrypts tickets with the next secret, which the first edge does not have
+        // yet.
         let client = certificate.client(only);
         assert_eq!(ask(second, &client).await, Some(HandshakeKind::Full));
         assert_eq!(ask(first, &client).await, Some(HandshakeKind::Full));
@@ -162,7 +164,7 @@ async fn a_client_returns_with_a_ticket_to_any_edge_that_has_the_secret() {
 }
 
 #[tokio::test]
-async fn another_certificate_is_shown_to_the_next_clients_and_cuts_nobody_off() {
+async fn a_new_certificate_applies_to_new_clients_and_keeps_existing_connections() {
     let (old, new) = (Certificate::new(), Certificate::new());
     let harness = Harness::serving(Limits::default(), Some(old.tls(None))).await;
     let edge = harness.edge.local_addr();
@@ -175,7 +177,7 @@ async fn another_certificate_is_shown_to_the_next_clients_and_cuts_nobody_off() 
 }
 
 #[tokio::test]
-async fn whoever_speaks_no_tls_or_stalls_in_the_handshake_is_let_go_and_keeps_nobody_out() {
+async fn plaintext_and_stalled_handshakes_are_closed_and_do_not_block_others() {
     let certificate = Certificate::new();
     let limits =
         Limits { http_connections: 4, http_head: Duration::from_millis(500), ..Limits::default() };
@@ -189,7 +191,7 @@ async fn whoever_speaks_no_tls_or_stalls_in_the_handshake_is_let_go_and_keeps_no
     let mut stalled = Vec::new();
     for _ in 0..20 {
         let mut tcp = OsNet.connect(edge).await.unwrap();
-        // The head of a record with a ClientHello of 256 bytes, which never comes.
+        // The start of a record with a 256-byte ClientHello whose remainder never arrives.
         tcp.write_all(&[22, 3, 1, 1, 0, 1]).await.unwrap();
         stalled.push(tcp);
     }
@@ -203,11 +205,11 @@ async fn whoever_speaks_no_tls_or_stalls_in_the_handshake_is_let_go_and_keeps_no
     for _ in 0..8 {
         sessions.push(session(&harness, &client, "ann").await);
     }
-    until("all are there", || harness.edge.status().sessions == 8).await;
+    until("all sessions are open", || harness.edge.status().sessions == 8).await;
 }
 
 #[test]
-fn what_cannot_prove_a_name_is_refused_with_the_reason() {
+fn an_unusable_certificate_is_rejected_with_the_reason() {
     let (certificate, other) = (Certificate::new(), Certificate::new());
     let Certificate { pem, key, .. } = &certificate;
     let old = {

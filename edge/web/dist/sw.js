@@ -1,8 +1,9 @@
-// The service worker keeps one whole build, so the page starts without its edge.
-// It also shows pushes. It never touches /v1: messages rest in IndexedDB.
+// The service worker caches one complete build, so that the page can start without its edge. It
+// also shows push notifications. It never handles /v1 requests, because messages are cached in
+// IndexedDB.
 
 const FILES = ["./assets/ar.js","./assets/de.js","./assets/hooks.js","./assets/icon.svg","./assets/index.css","./assets/index.js","./assets/moderation.js","./assets/oidc.js","./assets/route.js","./assets/search.js"];
-// The edge puts the digest of the build into each path.
+// The edge includes the digest of the build in each path.
 const CACHE = `hearth ${FILES[0]}`;
 const NETWORK_TIMEOUT_MS = 2_000;
 
@@ -28,7 +29,7 @@ async function dropOlderBuilds() {
   await self.clients.claim();
 }
 
-// Network first: the page's CSP names the edges, and they change.
+// Network first, because the page's CSP lists the edges, which can change.
 async function page() {
   const signal = AbortSignal.timeout(NETWORK_TIMEOUT_MS);
   const fresh = await fetch("./", { signal }).catch(() => undefined);
@@ -39,7 +40,7 @@ async function file(request) {
   return (await caches.match(request, { cacheName: CACHE, ignoreVary: true })) ?? fetch(request);
 }
 
-// Every push must show a notification, or the browser ends the subscription.
+// Every push must show a notification, or the browser cancels the subscription.
 async function notify({
   type,
   conversation_id: conversation,
@@ -55,20 +56,20 @@ async function notify({
   const nameOf = (user) => profiles?.get(user)?.display_name ?? user;
   const heading = title ?? row?.name ?? nameOf(sender ?? row?.counterpart) ?? "Hearth";
   const from = sender && heading !== nameOf(sender) ? `\u2068${nameOf(sender)}\u2069: ` : "";
-  // The page tags its own notifications with the conversation too.
+  // The page also tags its own notifications with the conversation.
   const same = { tag: conversation ?? tag };
   const [shown] = await self.registration.getNotifications(same);
   await self.registration.showNotification(heading, {
     ...same,
     body: from + (body || words?.[type] || ""),
     data: { conversation, seq, path: conversation ? `#/c/${conversation}` : "#/" },
-    // A push may come twice. Only a newer message rings again.
+    // A push may arrive twice. Alert the user again only for a newer message.
     renotify: seq > shown?.data.seq,
   });
   await navigator.setAppBadge?.(badge);
 }
 
-// Names and texts from the page's cache, of the account that knows the conversation.
+// Reads names and texts from the page's cache, using the account that contains the conversation.
 async function cached(conversation) {
   const found = {};
   for (const { name } of await indexedDB.databases()) {

@@ -1,4 +1,4 @@
-// The start of the page: language, then an account, then the chat.
+// The entry point: loads the language, signs in, then starts the chat.
 
 import { render } from "preact";
 import { type Account, lastAccount } from "./identity/account.ts";
@@ -14,7 +14,7 @@ import "./styles/index.css";
 const root = document.getElementById("root") as HTMLElement;
 
 async function main(): Promise<void> {
-  // A provider's code leaves the address bar before anything else happens.
+  // Remove a provider's authorization code from the address bar before anything else runs.
   const answer = new URLSearchParams(location.search);
   history.replaceState(null, "", `/${location.hash}`);
   const configured = refreshConfig();

@@ -1,4 +1,4 @@
-// Routes live in the fragment, so ids and invite codes never reach a server's log.
+// Routes are stored in the URL fragment, so ids and invite codes never reach a server's log.
 
 import { signal } from "@preact/signals";
 import { edgeUrls } from "./identity/config.ts";
@@ -50,7 +50,7 @@ function decode(text: string): string {
   }
 }
 
-// Each edge's page has an account of its own, so an invite of another edge opens in this page.
+// Accounts are stored per edge origin, so an invite link to another edge is opened in this page.
 addEventListener("click", (event) => {
   const link = (event.target as Element).closest<HTMLAnchorElement>(".body a");
   if (!link || !edgeUrls().includes(link.origin) || !link.hash.startsWith(paths.invite(""))) return;

@@ -3,16 +3,16 @@
 
 import process from "node:process";
 import { Client } from "@hearth/client";
-import WebSocket from "ws"; // Only Node 20 lacks its own.
+import WebSocket from "ws"; // Needed only on Node 20.
 
 const client = new Client({ edges: [process.env.EDGE], token: () => process.env.TOKEN, WebSocket });
 
 for await (const { type, conversation, payload } of client.events()) {
-  // Two bots must not answer each other for ever.
+  // Ignore bots, so that two bots cannot reply to each other forever.
   if (type !== "message" || payload.bot) continue;
   const [, body] = payload.body.match(/^!echo (.+)/s) ?? [];
   if (!body) continue;
-  // The id comes from the question, so two copies of the bot answer once.
+  // The id is derived from the triggering message, so two instances of the bot reply only once.
   const id = `re-${payload.message_id}`;
   const sent = client.send(conversation, { body, reply_to: payload.seq }, { id });
   sent.acked.catch(() => client.discard(id));

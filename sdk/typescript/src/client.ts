@@ -1,4 +1,4 @@
-/** What a program calls. */
+/** The public client API. */
 
 import { type Conversation, conversationOf } from "./conversation.ts";
 import type { Cursor } from "./core/order.ts";
@@ -20,18 +20,18 @@ import { deferred } from "./waiting.ts";
 const CLOSED: Failure = { code: "closed", message: "closed by the program" };
 
 /**
- * One user on one device. It connects in the background and keeps trying until it is closed or
- * refused for good. Every method may be called at once, and while offline.
+ * A client for one user on one device. It connects in the background and keeps retrying until it is
+ * closed or permanently rejected. Every method may be called immediately, and while offline.
  */
 export class Client {
-  /** Groups, members, inbox and people, with this client's edges and tokens. */
+  /** The HTTP API for groups, members, the inbox and users. Uses this client's edges and tokens. */
   readonly http: Http;
   readonly #parts: Parts;
   readonly #service: Service;
 
   constructor(options: Options) {
     if (!options.WebSocket && !globalThis.WebSocket) {
-      throw new TypeError("this runtime has no WebSocket: pass that of the package `ws`");
+      throw new TypeError("this runtime has no WebSocket: pass the one from the `ws` package");
     }
     const settings = withDefaults(options);
     const emitter = new Emitter(settings.eventMessages, () => this.#wake());
@@ -50,18 +50,20 @@ export class Client {
     for (const [id, cursor] of Object.entries(options.cursors ?? {})) this.follow(id, cursor);
   }
 
-  /** A new object after every change. */
+  /** The current state. It is a new object after every change. */
   get state(): State {
     return this.#parts.emitter.state;
   }
 
-  /** Calls the listener now and after every change of `state`. Returns how to stop. */
+  /**
+   * Calls the listener now and after every change of `state`. Returns a function that unsubscribes.
+   */
   subscribe(listener: (state: State) => void): () => void {
     listener(this.state);
     return this.on("state", ({ state }) => listener(state));
   }
 
-  /** Waits for a session. Rejects when the client ends first. */
+  /** Resolves when a session is established. Rejects if the client closes first. */
   ready(): Promise<void> {
     const { promise, resolve, reject } = deferred();
     const unsubscribe = this.subscribe(({ phase, error = CLOSED }) => {
@@ -71,7 +73,10 @@ export class Client {
     return promise.finally(unsubscribe);
   }
 
-  /** Calls the listener with each event of a type, or with all for `*`. Returns how to stop. */
+  /**
+   * Calls the listener for each event of a type, or for all events with `*`. Returns a function
+   * that unsubscribes.
+   */
   on(type: "*", listener: (event: ClientEvent) => void): () => void;
   on<Type extends ClientEvent["type"]>(
     type: Type,
@@ -84,8 +89,9 @@ export class Client {
   }
 
   /**
-   * All events from now on, until the signal aborts or the client ends. A slow reader loses no
-   * change: delivery pauses, for listeners too. A reader that has stopped fails with `overloaded`.
+   * Iterates over all events from now on, until the signal aborts or the client closes. A slow
+   * reader loses no changes, because delivery pauses, for listeners too. A reader that has stopped
+   * reading fails with `overloaded`.
    */
   events({ signal }: { signal?: AbortSignal } = {}): AsyncIterableIterator<ClientEvent> {
     return this.#parts.emitter.read(signal);
@@ -120,46 +126,52 @@ export class Client {
     return this.enqueue({ conversation, type: "reaction.set", payload }, options);
   }
 
-  /** Queues an operation behind the others of its conversation. It replaces a failed one's id. */
+  /**
+   * Queues an operation after the others in its conversation. It replaces a failed entry with the
+   * same id.
+   */
   enqueue(operation: Operation, options?: SendOptions): Sent {
     return this.#parts.sends.enqueue(operation, options?.id);
   }
 
-  /** The entries that wait or have failed, oldest first. `outbox` events tell every change. */
+  /** The pending and failed entries, oldest first. Every change emits an `outbox` event. */
   get outbox(): OutboxEntry[] {
     return this.#parts.sends.outbox.entries;
   }
 
-  /** Queues a failed entry again. Gives nothing when the outbox has no such id. */
+  /** Queues a failed entry again. Returns `undefined` if the outbox has no entry with this id. */
   retry(id: string): Sent | undefined {
     const entry = this.#parts.sends.outbox.find(id);
     return entry && this.enqueue(entry, { id });
   }
 
   /**
-   * Takes an entry out of the outbox. False when it is on the wire or gone. An earlier attempt,
-   * whose ack was lost, may have arrived all the same.
+   * Removes an entry from the outbox. Resolves to false if the entry is in flight or no longer
+   * exists. An earlier attempt whose ack was lost may still have arrived.
    */
   discard(id: string): Promise<boolean> {
     return this.#parts.sends.discard(id);
   }
 
   /**
-   * Delivers everything after the cursor; again, if delivery was further. Without this call, a
-   * conversation is delivered from its first live event on.
+   * Delivers all changes after the cursor, including any that were already delivered. Without this
+   * call, delivery of a conversation starts at its first live event.
    */
   follow(conversation: string, cursor: Cursor): void {
     this.#parts.syncs.follow(conversation, cursor);
     this.#wake();
   }
 
-  /** Forgets the cursor. Delivery starts again at the next live event. */
+  /** Discards the cursor. Delivery restarts at the next live event. */
   unfollow(conversation: string): void {
     this.#parts.syncs.unfollow(conversation);
     this.#wake();
   }
 
-  /** How far listeners have been told. Keep it with cached messages, for `follow`. */
+  /**
+   * Returns the position up to which changes have been delivered. Store it with cached messages to
+   * pass to `follow`.
+   */
   cursor(conversation: string): Cursor | undefined {
     return this.#parts.syncs.cursor(conversation);
   }
@@ -168,30 +180,33 @@ export class Client {
     return conversationOf(this.http, id);
   }
 
-  /** May be called on every key. It is dropped while offline. */
+  /** Sends a typing signal. May be called on every keystroke. Signals are dropped while offline. */
   typing(conversation: string, active = true): void {
     this.#service.session?.typing(conversation, active);
   }
 
-  /** The user has read all up to `seq`. Only the highest of a second is sent. */
+  /** Marks all messages up to `seq` as read. Only the highest value in each second is sent. */
   read(conversation: string, seq: number): void {
     this.#parts.receipts.add(conversation, "read", seq);
     this.#wake();
   }
 
-  /** This device has all up to `seq`. `read` implies it. */
+  /** Marks all messages up to `seq` as delivered to this device. `read` implies this. */
   delivered(conversation: string, seq: number): void {
     this.#parts.receipts.add(conversation, "delivered", seq);
     this.#wake();
   }
 
-  /** How others see this device, over all its sessions. */
+  /** Sets the presence that others see for this device. It persists across sessions. */
   setPresence(choice: PresenceChoice): void {
     this.#parts.presence.set(choice);
     this.#wake();
   }
 
-  /** Brings a `presence` event for each user now, and on every change. At most 1,000 in all. */
+  /**
+   * Emits a `presence` event for each user now and on every change. At most 1,000 users can be
+   * watched.
+   */
   watchPresence(users: readonly string[]): void {
     this.#parts.presence.watch(users);
     this.#wake();
@@ -202,7 +217,9 @@ export class Client {
     this.#wake();
   }
 
-  /** Ends the client. Pending acks reject with `closed`; the store keeps their entries. */
+  /**
+   * Closes the client. Pending acks reject with `closed`, and their entries remain in the store.
+   */
   close(): Promise<void> {
     return this.#service.close(CLOSED);
   }

@@ -1,17 +1,17 @@
-/** Short names for the pages of one conversation. `Http` has every other route. */
+/** Shortcuts for reading the history of one conversation. `Http` provides all other routes. */
 
 import type { Http } from "./http.ts";
 import type { HistoryResponse, operations } from "./types.gen.ts";
 
-/** Without `before` and `after`, the newest page. */
+/** Page parameters. Without `before` and `after`, the newest page is returned. */
 export type Page = NonNullable<operations["readHistory"]["parameters"]["query"]> & {
   signal?: AbortSignal;
 };
 
 export interface Conversation {
-  /** Messages as they are now, oldest first. */
+  /** Returns messages in their current state, oldest first. */
   history(page?: Page): Promise<HistoryResponse>;
-  /** The message `root` and its replies. */
+  /** Returns the message `root` and its replies. */
   thread(root: number, page?: Page): Promise<HistoryResponse>;
 }
 

@@ -1,16 +1,19 @@
-/** Hands events to listeners and to readers, and holds the client's state. */
+/** Dispatches events to listeners and readers, and holds the client's state. */
 
 import { HearthError } from "./error.ts";
 import type { ClientEvent, State } from "./events.ts";
 import { deferred } from "./waiting.ts";
 
-/** Room in a full queue for events that cannot be asked for again. Beyond it the reader fails. */
+/**
+ * Extra capacity in a full queue for events that cannot be requested again. If it is exceeded, the
+ * reader fails.
+ */
 const RESERVE = 8_192;
 
 export class Emitter {
   state: State = { phase: "connecting", behind: false, storeFailed: false };
   readonly #listeners = new Set<(event: ClientEvent) => void>();
-  /** The queues of the readers that do not keep up. */
+  /** The queues of the readers that are not keeping up. */
   readonly #full = new Set<ClientEvent[]>();
   readonly #capacity: number;
   readonly #onRoom: () => void;
@@ -38,7 +41,8 @@ export class Emitter {
       try {
         listener(event);
       } catch (error) {
-        // The runtime reports it as uncaught. The other listeners still get the event.
+        // Rethrow later, so that the runtime reports it as uncaught and the other listeners still
+        // receive the event.
         queueMicrotask(() => {
           throw error;
         });
@@ -54,7 +58,7 @@ export class Emitter {
     if (this.isClosed) this.#listeners.clear();
   }
 
-  /** Queues events from this call on, not from the first read. */
+  /** Returns a reader. Events are queued from this call on, even before the first read. */
   read(signal?: AbortSignal): AsyncIterableIterator<ClientEvent> {
     const queue: ClientEvent[] = [];
     let readable = deferred();
@@ -90,7 +94,7 @@ export class Emitter {
     return reader;
   }
 
-  /** A full queue has room again when it is half empty. */
+  /** Updates whether a queue is full. A full queue accepts events again once it is half empty. */
   #measure(queue: ClientEvent[]): void {
     if (queue.length >= this.#capacity) this.#full.add(queue);
     else if (queue.length <= this.#capacity / 2 && this.#full.delete(queue)) this.#onRoom();

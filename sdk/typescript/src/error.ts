@@ -1,17 +1,18 @@
-/** The one error that this package throws, and which refusals are worth a retry. */
+/** The only error type that this package throws, and the classification of errors for retries. */
 
 import type { ErrorCode } from "./types.gen.ts";
 
 /** An error as plain data. */
 export interface Failure {
   /**
-   * A code of the protocol, or one of the client:
-   * - `unreachable`: no edge answered. The outcome is unknown.
-   * - `closed`: the client ended first. The outcome is unknown, and the store keeps the entry.
-   * - `cancelled`: the program discarded the entry.
+   * An error code of the protocol, or one of these client codes:
+   * - `unreachable`: no edge responded. The outcome is unknown.
+   * - `closed`: the client closed first. The outcome is unknown, and the store keeps the entry.
+   * - `cancelled`: the application discarded the entry.
    * - `outbox_full`: nothing was queued.
-   * - `rejected`: the mesh refuses an uploaded file. The message is the reason.
-   * - `session_ended`: the device was removed, its user suspended, or its session resumed elsewhere.
+   * - `rejected`: the server rejected an uploaded file. The message contains the reason.
+   * - `session_ended`: the device was removed, its user was suspended, or its session was resumed
+   *   elsewhere.
    */
   code:
     | ErrorCode
@@ -21,10 +22,10 @@ export interface Failure {
     | "outbox_full"
     | "rejected"
     | "session_ended";
-  /** For people; the words may change. */
+  /** A human-readable description. The wording may change. */
   message: string;
   retryAfterMs?: number;
-  /** Edges that the refusing edge suggests. */
+  /** Other edges suggested by the edge that rejected the request. */
   alternatives?: string[];
 }
 
@@ -42,20 +43,25 @@ export class HearthError extends Error {
   }
 }
 
-/** Any error of a socket, of `fetch` or of the token source counts as `unreachable`. */
+/**
+ * Converts an error. Any error from a socket, `fetch` or the token source becomes `unreachable`.
+ */
 export function asHearthError(error: unknown): HearthError {
   if (error instanceof HearthError) return error;
   return new HearthError({ code: "unreachable", message: String(error) });
 }
 
-/** The refusal passes with time. */
+/** Returns whether the error is temporary. */
 export function isRetryable({ code }: Failure): boolean {
   return ["rate_limited", "home_unavailable", "draining", "overloaded", "unreachable"].includes(
     code,
   );
 }
 
-/** The refusal may pass: `internal` hides an unknown outcome, and tokens get renewed. */
+/**
+ * Returns whether the error may be temporary: `internal` means an unknown outcome, and tokens can
+ * be renewed.
+ */
 export function isDoubtful({ code }: Failure): boolean {
   return code === "internal" || code === "token_expired";
 }
@@ -64,7 +70,7 @@ export function isTokenRefused(failure: Failure | undefined): boolean {
   return failure?.code === "unauthenticated" || failure?.code === "token_expired";
 }
 
-/** Neither time nor another edge will help. */
+/** Returns whether neither retrying later nor trying another edge can help. */
 export function isPermanent(error: HearthError): boolean {
   return !isRetryable(error) && !isDoubtful(error) && error.alternatives.length === 0;
 }

@@ -1,27 +1,32 @@
-/** What a program reads. All of it is plain data that survives `structuredClone`. */
+/**
+ * The events and the state that an application reads. All are plain data that supports
+ * `structuredClone`.
+ */
 
 import type { OutboxEntry } from "./core/outbox.ts";
 import type { Failure } from "./error.ts";
 import type * as wire from "./types.gen.ts";
 
 export interface State {
-  /** `connecting`: looking for an edge. `offline`: none answered; the client keeps trying. */
+  /**
+   * `connecting`: searching for an edge. `offline`: no edge responded, and the client keeps trying.
+   */
   phase: "connecting" | "online" | "offline" | "closed";
   /** The region of the current session, or of the last one. */
   region?: string;
   /** The URL of that session's edge. */
   edge?: string;
-  /** Missed events are on their way. */
+  /** Whether missed events are still being fetched. */
   behind: boolean;
-  /** Set from a `goaway`, or the discovery of a nearer edge, until the next session. */
+  /** Set from a `goaway` or the discovery of a nearer edge until the next session starts. */
   moving?: { edge?: string; region?: string };
-  /** The store failed. The outbox goes on in memory and may not survive a reload. */
+  /** Whether the store has failed. The outbox continues in memory and may not survive a reload. */
   storeFailed: boolean;
-  /** Why the client is not online. */
+  /** The reason why the client is not online. */
   error?: Failure;
 }
 
-/** The history of a conversation: each change once, in `ver` order. */
+/** A change in a conversation's history. Each is delivered once, in `ver` order. */
 export type Change = { conversation: string } & (
   | { type: "message"; payload: wire.MessagePayload }
   | { type: "edited"; payload: wire.EditedPayload }
@@ -33,11 +38,16 @@ export type Change = { conversation: string } & (
 export type ClientEvent =
   | Change
   | { type: "joined"; conversation: string; payload: wire.JoinedPayload }
-  /** Without a payload, the user was removed while this client was away. */
+  /** The payload is absent if the user was removed while this client was disconnected. */
   | { type: "left"; conversation: string; payload?: wire.LeftPayload }
-  /** Changes of older messages were skipped: read those you show again. New messages still come. */
+  /**
+   * Changes to older messages were skipped, so reload the messages on display. New messages are
+   * still delivered.
+   */
   | { type: "outdated"; conversation: string }
-  /** A lost region took messages with it. Forget all after `seq`; their replacements follow. */
+  /**
+   * Messages were lost with a region. Discard all messages after `seq`; their replacements follow.
+   */
   | { type: "rewound"; conversation: string; seq: number }
   | { type: "typing"; conversation: string; payload: wire.TypingPayload }
   | { type: "receipt"; conversation: string; payload: wire.ReceiptPayload }
@@ -45,12 +55,18 @@ export type ClientEvent =
   | { type: "presence"; payload: wire.PresencePayload }
   | { type: "me"; payload: wire.MePayload }
   | { type: "blocked"; payload: wire.BlockedPayload }
-  /** A session began. The inbox shows conversations that the user joined meanwhile. */
+  /**
+   * A session has started. Read the inbox to find conversations that the user joined while
+   * disconnected.
+   */
   | { type: "connected"; payload: Omit<wire.Hello, "resume"> }
   | { type: "state"; state: State }
-  /** An entry was queued, restored or changed. `acked` and `discarded` ones have left the outbox. */
+  /**
+   * An entry was queued, restored or changed. `acked` and `discarded` entries are no longer in the
+   * outbox.
+   */
   | { type: "outbox"; entry: OutboxEntry }
-  /** A refusal that concerns no entry of the outbox. */
+  /** An error that is not related to an outbox entry. */
   | { type: "error"; conversation?: string; error: Failure };
 
 export type EventOf<Type extends ClientEvent["type"]> = Extract<ClientEvent, { type: Type }>;

@@ -1,8 +1,8 @@
 /**
- * Every JSON route of an edge, typed from docs/reference/openapi.yaml. It needs no socket.
+ * A client for all JSON routes of an edge, typed from docs/reference/openapi.yaml. Needs no socket.
  *
- * A request goes from edge to edge until one answers or `httpTimeoutMs` is over. Repeating is safe,
- * with one exception: a lost answer may leave a second, unused group, link, hook or upload.
+ * A request is retried across edges until one responds or `httpTimeoutMs` expires. This is safe,
+ * except that a lost response may leave a second, unused group, link, hook or upload.
  */
 
 import { Rotation } from "./core/rotation.ts";
@@ -13,7 +13,7 @@ import { EDGES_MAX } from "./nearest.ts";
 import { type HttpOptions, type Settings, withDefaults } from "./options.ts";
 import { sleep, within } from "./waiting.ts";
 
-/** Longer than an edge waits for a home that is being taken over. */
+/** Timeout for one attempt. Longer than an edge waits for a shard takeover. */
 const ATTEMPT_MS = 20_000;
 const WITHOUT_TOKEN = ["/v1/config", "/v1/dev/token"];
 
@@ -39,7 +39,7 @@ export class Http {
     this.#edges = this.#settings.edges;
   }
 
-  /** Asks these edges first. The edge of the user's session can answer from its own region. */
+  /** Tries these edges first. The edge of the user's session can respond from its own region. */
   prefer(...edges: string[]): void {
     this.#edges = [...new Set([...edges, ...this.#edges])].slice(0, EDGES_MAX);
   }
@@ -72,7 +72,7 @@ export class Http {
           if (isFinal(error, last) || now() >= deadline) throw error;
           last = error;
           pauseMs = Math.max(pauseMs, error.retryAfterMs ?? 0);
-          // The limit is the user's. Going to another region would only dodge it.
+          // Rate limits apply to the user. Trying another region would only circumvent the limit.
           if (error.code === "rate_limited") break;
           if (error.code === "unreachable") this.prefer(...this.#edges.filter((it) => it !== edge));
           rotation.avoid(edge, error.alternatives);
@@ -89,7 +89,10 @@ export class Http {
   }
 }
 
-/** A refused token gets one more try, with a fresh one. */
+/**
+ * Returns whether to stop retrying. After a rejected token, one more attempt is made with a fresh
+ * token.
+ */
 function isFinal(error: HearthError, before: HearthError | undefined): boolean {
   if (isTokenRefused(error)) return isTokenRefused(before);
   return isPermanent(error);

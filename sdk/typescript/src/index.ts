@@ -1,9 +1,10 @@
 /**
- * The TypeScript SDK: one user on one device, at whichever edge answers.
+ * The TypeScript SDK: a client for one user on one device, connected to any available edge.
  *
- * In the order of a message's way: `client` takes it, `sends` stores it, `core/outbox` schedules
- * it, `service` finds an edge, `session` speaks to it, `core/order` sorts what comes back, and
- * `events` hands that to the program. Everything in `core` is pure: no clock, no I/O.
+ * A message passes through the modules in this order: `client` accepts it, `sends` stores it,
+ * `core/outbox` schedules it, `service` finds an edge, `session` communicates with that edge,
+ * `core/order` orders the incoming changes, and `events` defines what the application receives. The
+ * modules in `core` use no clock and perform no I/O.
  */
 
 export { Client } from "./client.ts";

@@ -1,4 +1,6 @@
-/** The edges of the mesh in the order of their round trips. Any edge names the others. */
+/**
+ * Discovers the edges of the mesh and orders them by round-trip time. Every edge lists the others.
+ */
 
 import { mayName } from "./core/rotation.ts";
 import { request } from "./http/transport.ts";
@@ -7,15 +9,21 @@ import type { ConfigResponse } from "./types.gen.ts";
 import { within } from "./waiting.ts";
 
 export const EDGES_MAX = 32;
-/** An edge that does not answer within this comes last. */
+/** An edge that does not respond within this time is ranked last. */
 const ANSWER_TIMEOUT_MS = 2_000;
-/** The shortest counts. The first one also opens the connection. */
+/**
+ * Number of round trips measured per edge. The shortest is used, since the first also opens the
+ * connection.
+ */
 const TRIPS = 3;
-/** An edge is left for one whose round trip is at most half as long, and shorter by this. */
+/**
+ * The client switches to an edge whose round trip is at most half as long, and at least this much
+ * shorter.
+ */
 const CLEARLY_MS = 5;
 
 export class Nearest {
-  /** The preferred one first. */
+  /** The known edges, with the preferred one first. */
   edges: string[];
   readonly #settings: Settings;
   readonly #excluded = new Set<string>();
@@ -35,19 +43,22 @@ export class Nearest {
     return this.#regions.get(edge);
   }
 
-  /** This edge may not serve the user's zone, so no session is left for it. */
+  /** Excludes an edge that may not serve the user's zone, so that no session is moved to it. */
   exclude(edge: string): void {
     this.#excluded.add(edge);
   }
 
-  /** The first edge, when that is clearly nearer than the given one. */
+  /** Returns the preferred edge if it is significantly nearer than the given one. */
   nearerThan(edge: string): string | undefined {
     const first = this.edges.find((url) => !this.#excluded.has(url)) ?? edge;
     const [near, here] = [this.#tripsMs.get(first) ?? Infinity, this.#tripsMs.get(edge) ?? 0];
     return near * 2 <= here && near + CLEARLY_MS <= here ? first : undefined;
   }
 
-  /** When no edge answers, the last result stays: the device may be offline. */
+  /**
+   * Measures all edges. If none responds, the previous result is kept, because the device may be
+   * offline.
+   */
   async measure(signal: AbortSignal): Promise<void> {
     const { discovery, edges: seeds } = this.#settings;
     if (discovery === "off") return;

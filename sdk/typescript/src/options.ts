@@ -1,63 +1,80 @@
-/** What a program chooses, and the defaults. */
+/** The client options and their defaults. */
 
 import type { Cursor } from "./core/order.ts";
 import type { Store } from "./store.ts";
 
 /**
- * Gives an identity token. It is asked before every connection and request, so it should cache.
- * `renew` wants a token that lasts longer; `refused` means that an edge rejected the last one.
- * When it throws, the client asks again later.
+ * Returns an identity token. It is called before every connection and request, so it should cache
+ * the token. `renew` requests a token that expires later, and `refused` means that an edge rejected
+ * the last one. If it throws, the client calls it again later.
  */
 export type TokenSource = (request: {
   reason: "connect" | "request" | "renew" | "refused";
 }) => string | Promise<string>;
 
 export interface Bounds {
-  /** Entries in the outbox, failed ones included. More are refused with `outbox_full`. */
+  /**
+   * Maximum number of outbox entries, including failed ones. Further entries are rejected with
+   * `outbox_full`.
+   */
   outboxMessages: number;
-  /** Events that wait for a reader of `events()`. More are left at the edge until there is room. */
+  /**
+   * Maximum number of events queued for a reader of `events()`. Further changes are fetched again
+   * once there is room.
+   */
   eventMessages: number;
-  /** For one attempt: token, upgrade and `hello` together. */
+  /** Timeout for one connection attempt, covering the token, the upgrade and `hello`. */
   dialTimeoutMs: number;
-  /** The longest pause after the first failed round over all edges. It doubles with each round. */
+  /** Maximum delay after the first failed round over all edges. It doubles with each round. */
   backoffMinMs: number;
   backoffMaxMs: number;
-  /** An edge that owes an answer and is silent for so long is left. */
+  /**
+   * The client disconnects from an edge that sends nothing for this long while a response is
+   * outstanding.
+   */
   silenceMaxMs: number;
-  /** An edge that talks but acknowledges nothing for so long is left: it may be cut off. */
+  /**
+   * The client disconnects from an edge that sends data but acknowledges nothing for this long,
+   * because the edge may be partitioned.
+   */
   stallMaxMs: number;
-  /** How long one HTTP request is tried, over all edges. */
+  /** Total time for which one HTTP request is retried, across all edges. */
   httpTimeoutMs: number;
 }
 
 export interface HttpOptions extends Partial<Bounds> {
-  /** URLs of edges, the preferred one first. */
+  /** URLs of edges, with the preferred one first. */
   edges: string[];
-  /** Without it, only routes that need no token work. */
+  /** The token source. Without it, only routes that require no token work. */
   token?: TokenSource;
   fetch?: typeof fetch;
   /** A monotonic clock in milliseconds. */
   now?: () => number;
-  /** In 0..1, for jitter. */
+  /** Returns a random number between 0 and 1, used for jitter. */
   random?: () => number;
 }
 
 export interface Options extends HttpOptions {
   token: TokenSource;
   /**
-   * What to do with the edges that `GET /v1/config` names.
-   * - `nearest`, the default: measure all, and prefer the shortest round trip.
-   * - `fallback`: prefer `edges` in their order, and use the others when those fail.
-   * - `off`: do not ask.
+   * Determines how the client uses the edges listed by `GET /v1/config`:
+   * - `nearest` (default): measures all of them and prefers the shortest round trip.
+   * - `fallback`: prefers `edges` in the given order, and uses the others if those fail.
+   * - `off`: does not request the list.
    */
   discovery?: "nearest" | "fallback" | "off";
-  /** Keeps the outbox; in memory by default. One client at a time may use a store. */
+  /** Persists the outbox. The default is in memory. Only one client at a time may use a store. */
   store?: Store;
-  /** This device's id, for tokens that name none. */
+  /** This device's id, used if the token contains none. */
   device?: string;
-  /** What the program already has, by conversation. See `Client.follow`. */
+  /**
+   * The positions that the application has already reached, by conversation. See `Client.follow`.
+   */
   cursors?: Record<string, Cursor>;
-  /** For runtimes without a global one. Node 20 takes that of the package `ws`. */
+  /**
+   * A WebSocket constructor for runtimes without a global one. On Node 20, pass the one from the
+   * `ws` package.
+   */
   WebSocket?: new (
     url: string,
     protocols: string[],
@@ -69,7 +86,7 @@ type Defaults = Bounds & Required<Pick<HttpOptions, "fetch" | "now" | "random">>
 /** Options with the defaults filled in. */
 export type Settings<Chosen = Options> = Chosen & Defaults;
 
-/** The bounds are those of the Rust SDK. */
+/** The limits match those of the Rust SDK. */
 const DEFAULTS: Defaults = {
   outboxMessages: 1_024,
   eventMessages: 4_096,

@@ -1,4 +1,6 @@
-/** Drives the outbox: writes its entries to the store, and tells the program their outcome. */
+/**
+ * Drives the outbox: writes its entries to the store and reports their outcome to the application.
+ */
 
 import { checked } from "./core/frames.ts";
 import { type Operation, Outbox, type OutboxEntry } from "./core/outbox.ts";
@@ -10,26 +12,29 @@ import type { Store } from "./store.ts";
 import type { AckPayload } from "./types.gen.ts";
 import { type Deferred, deferred, within } from "./waiting.ts";
 
-/** A store that takes longer counts as failed. */
+/** A store operation that takes longer than this counts as failed. */
 const STORE_TIMEOUT_MS = 15_000;
 
 export interface SendOptions {
-  /** The `client_msg_id`. The same operation under the same id happens once. */
+  /** The `client_msg_id`. The same operation with the same id is applied only once. */
   id?: string;
 }
 
-/** Neither promise rejects because a connection broke, and neither has to be awaited. */
+/**
+ * A queued operation. Neither promise rejects because of a lost connection, and neither has to be
+ * awaited.
+ */
 export interface Sent {
   id: string;
-  /** The entry is in the store; or only in memory, when `state.storeFailed` says so. */
+  /** Resolves when the entry is in the store, or only in memory if `state.storeFailed` is set. */
   queued: Promise<void>;
-  /** The change is durable in the mesh, at the class that the ack names. */
+  /** Resolves when the change is durable on the server, with the durability stated in the ack. */
   acked: Promise<AckPayload>;
   /** See `Client.discard`. */
   cancel(): Promise<boolean>;
 }
 
-/** A `client_msg_id` of 128 random bits. */
+/** Returns a `client_msg_id` of 128 random bits. */
 export function newMessageId(): string {
   const bytes = crypto.getRandomValues(new Uint8Array(16));
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
@@ -42,7 +47,9 @@ export class Sends {
   readonly #emitter: Emitter;
   readonly #acks = new Map<string, Deferred<AckPayload>>();
   readonly #writes = new Set<Promise<unknown>>();
-  /** New entries wait for this, so that they stand behind those of the last run. */
+  /**
+   * New entries wait for this promise, so that they are queued after those from the previous run.
+   */
   readonly #restored: Promise<void>;
   #position = 0;
 
@@ -70,7 +77,10 @@ export class Sends {
     return entry !== undefined;
   }
 
-  /** Publishes a change of the outbox. Only outcomes are written: a new run starts at `queued`. */
+  /**
+   * Publishes a change to the outbox. Only final outcomes are stored, because a new run restarts
+   * pending entries as `queued`.
+   */
   async changed(entry: OutboxEntry | undefined): Promise<void> {
     if (!entry) return;
     const isPending = entry.status === "queued" || entry.status === "sending";
@@ -79,7 +89,7 @@ export class Sends {
     await written;
   }
 
-  /** Rejects what waits for an ack. Resolves when the store has everything. */
+  /** Rejects all pending acks. Resolves when all writes to the store have finished. */
   async close(error: Failure): Promise<void> {
     await this.#restored;
     for (const ack of this.#acks.values())
@@ -116,7 +126,7 @@ export class Sends {
 
   #push(id: string, operation: Operation): Promise<void> {
     const queuedAtMs = Date.now();
-    // The clock keeps positions rising even after a run that could not read the store.
+    // Using the clock keeps positions increasing even after a run that could not read the store.
     this.#position = Math.max(this.#position + 1, queuedAtMs);
     const position = this.#position;
     const entry = this.outbox.push({ ...operation, id, position, queuedAtMs, status: "queued" });
@@ -135,7 +145,10 @@ export class Sends {
     return this.#withStore((store) => (error ? store.put(entry) : store.delete(id)));
   }
 
-  /** A failure is reported, not thrown. Later calls try the store again. */
+  /**
+   * Calls the store. A failure sets `storeFailed` instead of throwing, and later calls try the
+   * store again.
+   */
   #withStore<Value>(call: (store: Store) => Promise<Value>): Promise<Value | undefined> {
     const result = within(STORE_TIMEOUT_MS, undefined, () => call(this.#store))
       .catch(() => void this.#emitter.update({ storeFailed: true }))

@@ -1,4 +1,4 @@
-/** The loop that owns the connection: finds an edge, lets the session run, finds the next. */
+/** The connection loop: finds an edge, runs a session until it ends, and reconnects. */
 
 import { Rotation } from "./core/rotation.ts";
 import { asHearthError, type Failure, isPermanent, isTokenRefused } from "./error.ts";
@@ -9,16 +9,22 @@ import type { Parts } from "./session/receive.ts";
 import { Session } from "./session.ts";
 import { sleep, within } from "./waiting.ts";
 
-/** So many final refusals in a row end the client. One may come from an edge that is starting. */
+/**
+ * This many consecutive permanent errors close the client. A single one may come from an edge that
+ * is starting up.
+ */
 const REFUSALS_MAX = 3;
 /** A shorter session counts as a failed attempt. */
 const SETTLED_MIN_MS = 1_000;
-/** No edge makes the client wait longer. */
+/** Upper bound on any delay that an edge requests. */
 const PAUSE_MAX_MS = 60_000;
-/** The stall timeout doubles this often while edge after edge acknowledges nothing. */
+/**
+ * Maximum number of times that the stall timeout doubles while successive edges acknowledge
+ * nothing.
+ */
 const STALL_DOUBLINGS_MAX = 3;
 const MEASURE_INTERVAL_MS = 10 * 60_000;
-/** After these a page's socket may be dead without a sign. All of them reach the window. */
+/** After these events, a page's socket may have died silently. All of them reach `window`. */
 const WAKE_EVENTS = ["visibilitychange", "pageshow", "online", "offline"];
 
 export class Service {
@@ -55,12 +61,16 @@ export class Service {
 
   async #run(signal: AbortSignal): Promise<void> {
     const { discovery = "nearest" } = this.#parts.settings;
-    // Without a measurement this still yields, so no token is asked for inside a constructor.
+    // This yields even without a measurement, so the token source is never called from inside a
+    // constructor.
     await (discovery === "nearest" && this.#measure());
     while (!signal.aborted) await sleep(Math.min(await this.#round(), PAUSE_MAX_MS), signal);
   }
 
-  /** Tries each edge, and serves the first session to its end. Returns the pause that follows. */
+  /**
+   * Tries each edge and runs the first established session to its end. Returns the delay before the
+   * next round.
+   */
   async #round(): Promise<number> {
     const { settings, emitter } = this.#parts;
     let error: Failure | undefined;
@@ -116,7 +126,7 @@ export class Service {
     return this.session;
   }
 
-  /** Returns the pause before the next round. */
+  /** Handles the end of a session. Returns the delay before the next round. */
   #ended({ edge, move, beganAt, acknowledged }: Session, error: Failure): number {
     const { now, random, backoffMinMs } = this.#parts.settings;
     const isSettled = now() - beganAt >= SETTLED_MIN_MS;

@@ -1,4 +1,7 @@
-/** One session: owns its socket and its timer, and writes what the pure parts say is due. */
+/**
+ * One session. It owns its socket and timer, and sends the frames that the `core` modules report as
+ * due.
+ */
 
 import { type ClientFrame, frameOf, parse } from "./core/frames.ts";
 import { Liveness } from "./core/liveness.ts";
@@ -15,14 +18,14 @@ const CLOSE_CODES: Record<number, Failure["code"]> = {
   4003: "session_ended",
 };
 
-/** Where the client goes next, and when. */
+/** The edges to which the client moves next, and the time of the move. */
 export interface Move {
   alternatives: string[];
   at: number;
 }
 
 export interface Start {
-  /** Of the session that this one replaces. */
+  /** The resume ticket of the session that this one replaces. */
   ticket: string | undefined;
   stallMaxMs: number;
   regionOf(edge: string): string | undefined;
@@ -32,7 +35,7 @@ export class Session {
   readonly edge: string;
   readonly beganAt: number;
   move: Move | undefined;
-  /** Whether anything was acknowledged through it. */
+  /** Whether any operation was acknowledged in this session. */
   acknowledged = false;
   readonly #parts: Parts;
   readonly #start: Start;
@@ -44,7 +47,10 @@ export class Session {
   #timer: ReturnType<typeof setTimeout> | undefined;
   #isWriteQueued = false;
   #heardAt: number;
-  /** Why the edge shuts the user out. A close frame has no room for it. */
+  /**
+   * The reason why the edge rejected the user. It is sent separately, because it does not fit into
+   * a close frame.
+   */
   #forbidden: string | undefined;
 
   constructor(parts: Parts, connection: Connection, start: Start) {
@@ -74,7 +80,7 @@ export class Session {
     return this.#ended.promise;
   }
 
-  /** Something may be due. Many calls in one turn cause one write. */
+  /** Schedules a write of any frames that are due. Multiple calls in one tick cause one write. */
   wake(): void {
     if (this.#isWriteQueued) return;
     this.#isWriteQueued = true;
@@ -95,7 +101,7 @@ export class Session {
     this.#send({ type: "typing.send", conversation_id: conversation, payload: { state } });
   }
 
-  /** The session serves on for `afterMs`, and then ends. */
+  /** Schedules a move. The session keeps running for `afterMs` and then ends. */
   moveTo(alternatives: string[], afterMs: number): void {
     if (this.move) return;
     const [edge] = alternatives;
@@ -107,7 +113,7 @@ export class Session {
   end(code: Failure["code"], message: string): void {
     if (this.#stop.signal.aborted) return;
     const { sends, syncs, receipts, presence } = this.#parts;
-    // The last receipts do not wait for their interval.
+    // Flush the last receipts without waiting for their interval.
     if (code === "closed") this.#send(...receipts.due(Number.MAX_VALUE));
     this.#stop.abort();
     clearTimeout(this.#timer);
@@ -157,8 +163,8 @@ export class Session {
   #checkTime(now: number): void {
     const due = this.#liveness.due(now);
     if (this.move && this.move.at <= now) this.end("draining", "moving to another edge");
-    else if (due === "lost") this.end("unreachable", "the edge does not answer");
-    else if (due === "stalled") this.end("home_unavailable", "the edge acknowledges nothing");
+    else if (due === "lost") this.end("unreachable", "the edge is not responding");
+    else if (due === "stalled") this.end("home_unavailable", "timed out waiting for an ack");
     else if (due === "ping") this.#send({ type: "ping" });
   }
 

@@ -1,4 +1,7 @@
-/** A file on its way: announced at an edge, sent to signed URLs, then checked by the mesh. */
+/**
+ * Uploads a file: creates the upload at an edge, sends the data to signed URLs, then waits for the
+ * server's check.
+ */
 
 import { asHearthError, HearthError } from "./error.ts";
 import { put } from "./http/put.ts";
@@ -6,14 +9,17 @@ import type { Http } from "./http.ts";
 import type { MediaPayload, UploadResponse } from "./types.gen.ts";
 import { sleep } from "./waiting.ts";
 
-/** A broken line costs at most one part. */
+/** Size of an upload part. A lost connection wastes at most one part. */
 const PART_BYTES = 8 * 1_024 * 1_024;
 const RESIGN_MS = 60_000;
 const POLL_MIN_MS = 250;
 const POLL_MAX_MS = 5_000;
 
 export interface UploadOptions {
-  /** Gets the bytes sent so far: steadily in a browser, elsewhere after each part. */
+  /**
+   * Called with the number of bytes sent so far: continuously in a browser, and after each part
+   * elsewhere.
+   */
   onProgress?(bytes: number): void;
   signal?: AbortSignal;
 }
@@ -25,7 +31,10 @@ export class FileUpload {
   #id: string | undefined;
   #isSent = false;
 
-  /** With `proxy` the bytes go through an edge: for a page that may not talk to the bucket. */
+  /**
+   * With `proxy`, the data is sent through an edge. Use it for a page that may not access the
+   * bucket.
+   */
   constructor(http: Http, file: File, { proxy }: { proxy?: boolean } = {}) {
     this.#query = { proxy };
     this.#http = http;
@@ -33,8 +42,9 @@ export class FileUpload {
   }
 
   /**
-   * Resolves when a message may attach the file. Throws a `HearthError`, or the reason of the
-   * aborted signal. Another call after a failure sends only the missing parts.
+   * Uploads the file and resolves when it can be attached to a message. Throws a `HearthError`, or
+   * the reason of the aborted signal. Calling it again after a failure sends only the missing
+   * parts.
    */
   async run(options: UploadOptions = {}): Promise<MediaPayload> {
     const { signal } = options;
@@ -62,7 +72,7 @@ export class FileUpload {
       const body = this.#file.slice(offset, offset + bytes);
       const onSent = (sent: number) => onProgress?.(offset + sent);
       if (!uploaded) {
-        // The URLs last minutes, and a large file may take longer.
+        // Renew the URLs, because they expire within minutes and a large file may take longer.
         if (hasSent && Date.now() > signedAt + RESIGN_MS) return this.#send({ onProgress, signal });
         await put({ ...upload, url, body, onSent, signal });
         hasSent = true;
@@ -84,7 +94,9 @@ export class FileUpload {
     });
   }
 
-  /** Gives nothing when the earlier upload has expired, or its region is lost. */
+  /**
+   * Resumes the earlier upload. Resolves to `undefined` if it has expired or its region is lost.
+   */
   async #resume(signal?: AbortSignal): Promise<UploadResponse | undefined> {
     if (!this.#id) return undefined;
     return this.#http

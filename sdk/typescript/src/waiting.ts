@@ -1,4 +1,4 @@
-/** Waits that an `AbortSignal` ends. None leaves a timer or a listener behind. */
+/** Waits that can be cancelled with an `AbortSignal`. None of them leaks a timer or a listener. */
 
 export interface Deferred<Value> {
   promise: Promise<Value>;
@@ -6,7 +6,9 @@ export interface Deferred<Value> {
   reject(error: unknown): void;
 }
 
-/** A promise that nobody has to await: its rejection is never reported as unhandled. */
+/**
+ * Returns a promise that does not have to be awaited. Its rejection is never reported as unhandled.
+ */
 export function deferred<Value = void>(): Deferred<Value> {
   const result = {} as Deferred<Value>;
   result.promise = new Promise((resolve, reject) => Object.assign(result, { resolve, reject }));
@@ -19,7 +21,10 @@ export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   return within(ms, signal, () => deferred().promise).catch(() => {});
 }
 
-/** Runs `work`. After `ms`, or when `outer` aborts, it aborts the work's signal and rejects. */
+/**
+ * Runs `work` with a timeout. After `ms`, or when `outer` aborts, it aborts the signal passed to
+ * `work` and rejects.
+ */
 export async function within<Value>(
   ms: number,
   outer: AbortSignal | undefined,
@@ -29,7 +34,7 @@ export async function within<Value>(
   const inner = new AbortController();
   const aborted = deferred<never>();
   const abort = () => {
-    aborted.reject(outer?.reason ?? new Error(`no answer within ${Math.round(ms)} ms`));
+    aborted.reject(outer?.reason ?? new Error(`timed out after ${Math.round(ms)} ms`));
     inner.abort();
   };
   const timer = setTimeout(abort, Math.max(ms, 0));

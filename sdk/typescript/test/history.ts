@@ -1,4 +1,4 @@
-/** Histories of a conversation, as input for the pure parts. */
+/** Builds conversation histories as input for the `core` modules. */
 
 import type { Change } from "../src/events.ts";
 
@@ -7,7 +7,7 @@ export const GROUP = `cnv_ce${UNIQUE}`;
 export const SINGLE_REGION_GROUP = `cnv_ca${UNIQUE}`;
 export const CHANNEL = `cnv_de${UNIQUE}`;
 
-/** `hidden` takes a `ver` and is not told, as in a channel. */
+/** A `hidden` change consumes a `ver` but is not delivered, as in a channel. */
 export type Kind = "message" | "edited" | "hidden";
 
 export function headOf(history: Change[]) {
@@ -15,7 +15,7 @@ export function headOf(history: Change[]) {
   return { seq, ver: history.at(-1)?.payload.ver ?? 1 };
 }
 
-/** `before`, continued under `epoch`. */
+/** Returns `before` extended with changes in `epoch`. */
 export function historyOf(conversation: string, kinds: Kind[], epoch = 1, before: Change[] = []) {
   let { seq, ver } = headOf(before);
   const added = kinds.flatMap((type): Change[] => {

@@ -1,4 +1,7 @@
-/** Which edge is asked, and when. The test gives `fetch` and the clock, as a program may. */
+/**
+ * Tests edge selection and retry timing. The tests inject `fetch` and the clock, as an application
+ * can.
+ */
 
 import { expect, expectTypeOf, test, vi } from "vitest";
 import { type GroupPayload, Http } from "../src/index.ts";
@@ -9,7 +12,7 @@ vi.useFakeTimers();
 
 const refusal = (code: string, more = {}) => Response.json({ code, ...more }, { status: 400 });
 
-/** Gives the answers in turn; after them the network is down. */
+/** Returns a client that receives these responses in order. After them, the network is down. */
 function answering(...answers: Response[]) {
   const asked: string[] = [];
   const http = new Http({
@@ -23,7 +26,7 @@ function answering(...answers: Response[]) {
   return { http, asked };
 }
 
-test("a request passes a broken edge and follows alternatives", async () => {
+test("a request skips a broken edge and follows alternatives", async () => {
   const elsewhere = refusal("wrong_zone", { alternatives: ["http://c"] });
   const { http, asked } = answering(new Response("", { status: 502 }), elsewhere, Response.json(1));
   const group = await http.get("/v1/groups/{id}", {
@@ -35,13 +38,13 @@ test("a request passes a broken edge and follows alternatives", async () => {
   expect(asked).toEqual([..."abc"].map((edge) => `http://${edge}${target} Bearer request`));
 });
 
-test("a refused token is replaced once", async () => {
+test("a rejected token is replaced once", async () => {
   const { http, asked } = answering(refusal("token_expired"), refusal("unauthenticated"));
   await expect(http.get("/v1/inbox")).rejects.toMatchObject({ code: "unauthenticated" });
   expect(asked.map((line) => line.split(" ").at(-1))).toEqual(["request", "refused"]);
 });
 
-test("a rate limit is waited for at the same edge", async () => {
+test("a rate-limited request is retried at the same edge after the delay", async () => {
   const { http, asked } = answering(
     refusal("rate_limited", { retry_after_ms: 5_000 }),
     Response.json(1),
@@ -53,7 +56,7 @@ test("a rate limit is waited for at the same edge", async () => {
   expect(asked).toEqual(Array(2).fill("http://a/v1/config null"));
 });
 
-test("without a network a request ends by its timeout, or by its signal", async () => {
+test("without a network a request ends on its timeout or its abort signal", async () => {
   const [{ http }, stop] = [answering(), new AbortController()];
   const both = Promise.allSettled([
     http.get("/v1/inbox"),
@@ -78,7 +81,7 @@ async function measured(discovery: Options["discovery"]) {
   return { nearest, regions: nearest.edges.map((edge) => nearest.regionOf(edge)) };
 }
 
-test("one edge names the others, and a session moves only to a clearly nearer one", async () => {
+test("one edge lists the others, and a session moves only to a significantly nearer one", async () => {
   const { nearest, regions } = await measured("nearest");
   expect(regions).toEqual(["near", "close", "far", "silent"]);
   expect(nearest.nearerThan("http://close")).toBeUndefined();
@@ -87,6 +90,6 @@ test("one edge names the others, and a session moves only to a clearly nearer on
   expect(nearest.nearerThan("http://far")).toBe("http://close");
 });
 
-test("with discovery as a fallback the given edge stays first", async () => {
+test("with fallback discovery the configured edge stays first", async () => {
   expect((await measured("fallback")).regions).toEqual(["far", "near", "close", "silent"]);
 });

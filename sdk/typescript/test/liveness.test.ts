@@ -10,13 +10,13 @@ test("an idle edge is lost after two silent heartbeats", () => {
   expect([next(liveness), next(liveness)]).toEqual(["20000 ping", "40000 lost"]);
 });
 
-test("an edge that owes an answer is lost sooner", () => {
+test("an edge with an outstanding response is considered lost sooner", () => {
   const liveness = start();
   liveness.waits({ ack: false, sync: true }, 1_000);
   expect([next(liveness), next(liveness)]).toEqual(["5000 ping", "9000 lost"]);
 });
 
-test("an edge that answers pings and acknowledges nothing is left", () => {
+test("the client leaves an edge that responds to pings but acknowledges nothing", () => {
   const liveness = start();
   liveness.waits({ ack: true, sync: false }, 0);
   expect(next(liveness)).toBe("4000 ping");

@@ -1,4 +1,4 @@
-/** The whole client, with no edge to reach. tests/conformance has it with a mesh. */
+/** Tests the whole client without a reachable edge. tests/conformance tests it against a mesh. */
 
 import { expect, onTestFinished, test } from "vitest";
 import WebSocket from "ws";
@@ -19,7 +19,7 @@ function offline(options: Partial<Options> = {}) {
   return client;
 }
 
-test("the same id is queued once, and refused with other words", async () => {
+test("the same id is queued once, and rejected if its content differs", async () => {
   const client = offline();
   const send = (body: string) => client.send(GROUP, { body }, { id: "one" }).queued;
   await Promise.all([send("hi"), send("hi")]);
@@ -27,7 +27,7 @@ test("the same id is queued once, and refused with other words", async () => {
   expect(client.outbox).toMatchObject([{ id: "one", payload: HI }]);
 });
 
-test("entries of every kind outlive close, and stand before those of the next run", async () => {
+test("entries of every kind survive close, and precede those of the next run", async () => {
   const store = new MemoryStore();
   const first = offline({ store });
   const sent = [first.edit(GROUP, 1, HI), first.react(GROUP, 1, "+"), first.delete(GROUP, 1)];
@@ -39,7 +39,7 @@ test("entries of every kind outlive close, and stand before those of the next ru
   expect(second.outbox).toMatchObject([...sent, last].map(({ id }) => ({ id })));
 });
 
-test("a failed entry of the last run waits for a retry", async () => {
+test("a failed entry from the previous run waits for a retry", async () => {
   const store = new MemoryStore();
   await offline({ store }).send(GROUP, HI, { id: "old" }).queued;
   for (const entry of await store.load()) await store.put({ ...entry, status: "failed" });
@@ -50,7 +50,7 @@ test("a failed entry of the last run waits for a retry", async () => {
   expect(client.outbox).toMatchObject([{ id: "new" }, { id: "old", status: "queued" }]);
 });
 
-test("a full outbox refuses, and a cancel empties the store too", async () => {
+test("a full outbox rejects new entries, and cancel also removes an entry from the store", async () => {
   const store = new MemoryStore();
   const client = offline({ store, outboxMessages: 1 });
   const sent = client.send(GROUP, HI);
@@ -60,13 +60,13 @@ test("a full outbox refuses, and a cancel empties the store too", async () => {
   expect([client.outbox, await store.load()]).toEqual([[], []]);
 });
 
-test("without IndexedDB the outbox goes on in memory, and the state says so", async () => {
+test("without IndexedDB the outbox continues in memory, and the state reports it", async () => {
   const client = offline({ store: new IndexedDbStore("ann") });
   await client.send(GROUP, HI).queued;
   expect([client.state.storeFailed, client.outbox.length]).toEqual([true, 1]);
 });
 
-test("no frame is queued that would break every session", async () => {
+test("a frame that would break every session is not queued", async () => {
   const client = offline();
   const deep = JSON.parse("[".repeat(40) + "]".repeat(40));
   for (const content of [{ body: "🔥".repeat(17_000) }, { ...HI, meta: deep }]) {
@@ -82,7 +82,7 @@ test("no frame is queued that would break every session", async () => {
   ]);
 });
 
-test("the state goes offline, then closed, and ends readers and ready", async () => {
+test("the state becomes offline and then closed, which ends readers and rejects ready", async () => {
   const client = offline();
   const ready = client.ready().catch((error) => error.code);
   const phases = [];

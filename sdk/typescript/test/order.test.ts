@@ -17,7 +17,7 @@ const RUNS = { numRuns: 500, seed: Number(process.env.HEARTH_SEED ?? 1) };
 const kinds = (...of: Kind[]) => fc.array(fc.constantFrom(...of), { maxLength: 24, size: "max" });
 const isMessage = (event: ClientEvent) => event.type === "message";
 
-/** An order, with everything that it has delivered. */
+/** An `Order` and all events that it has delivered. */
 class Reader {
   readonly order: Order;
   readonly shown: ClientEvent[] = [];
@@ -31,7 +31,10 @@ class Reader {
     for (const change of changes) this.shown.push(...this.order.take(change));
   }
 
-  /** Answers as docs/protocol.md says, until nothing is asked. `early` overtakes each answer. */
+  /**
+   * Responds as specified in docs/reference/protocol.md until no request remains. `early` arrives
+   * before each response.
+   */
   repair(history: Change[], early: Change[] = []) {
     for (let rounds = 0; this.order.wantsSync; rounds++) {
       expect(rounds).toBeLessThan(12);
@@ -49,7 +52,7 @@ class Reader {
     this.repair(history, early);
   }
 
-  /** The messages of a program that obeys `rewound`. */
+  /** The messages that an application would show after handling `rewound`. */
   get timeline() {
     const timeline: ClientEvent[] = [];
     for (const event of this.shown) {
@@ -81,7 +84,7 @@ test.each([GROUP, SINGLE_REGION_GROUP])(
   },
 );
 
-test("a channel's ver skips without a sync, and no live change overtakes a missed one", () => {
+test("a gap in a channel's ver needs no sync, and no live change overtakes a missed one", () => {
   const property = fc.property(kinds("message", "edited", "hidden"), fc.nat(12), (kinds, live) => {
     const [history, reader] = [historyOf(CHANNEL, kinds), new Reader(CHANNEL)];
     reader.take(history.slice(0, live));
@@ -92,7 +95,7 @@ test("a channel's ver skips without a sync, and no live change overtakes a misse
   fc.assert(property, RUNS);
 });
 
-test("after a fork the timeline is the new history, whenever the client comes back", () => {
+test("after a fork the timeline is the new history, regardless of when the client reconnects", () => {
   const [id, part] = [SINGLE_REGION_GROUP, kinds("message", "edited")];
   const property = fc.property(part, part, part, fc.nat(25), (kept, lost, added, missed) => {
     const shared = historyOf(id, kept);
@@ -111,7 +114,7 @@ test("after a fork the timeline is the new history, whenever the client comes ba
   fc.assert(property, RUNS);
 });
 
-test("a takeover that lost nothing costs one question and rewinds nothing", () => {
+test("a takeover that lost nothing needs one request and rewinds nothing", () => {
   const before = historyOf(SINGLE_REGION_GROUP, messages(5));
   const after = historyOf(SINGLE_REGION_GROUP, messages(2), 2, before);
   const reader = new Reader(SINGLE_REGION_GROUP);
@@ -121,7 +124,7 @@ test("a takeover that lost nothing costs one question and rewinds nothing", () =
   expect(reader.asked).toEqual([{ by: "seq", after: 4 }]);
 });
 
-test("an edit under a new epoch does not hide that the last message is lost", () => {
+test("an edit in a new epoch does not hide the loss of the last message", () => {
   const shared = historyOf(SINGLE_REGION_GROUP, messages(1));
   const reader = new Reader(SINGLE_REGION_GROUP);
   reader.take(historyOf(SINGLE_REGION_GROUP, messages(1), 1, shared));
@@ -129,7 +132,7 @@ test("an edit under a new epoch does not hide that the last message is lost", ()
   expect(reader.timeline).toEqual(shared);
 });
 
-test("an edge that lags repeats nothing", () => {
+test("a lagging edge causes no duplicates", () => {
   const history = historyOf(SINGLE_REGION_GROUP, messages(6));
   const reader = new Reader(SINGLE_REGION_GROUP);
   reader.take(history.slice(0, 5));
@@ -138,7 +141,7 @@ test("an edge that lags repeats nothing", () => {
   expect(reader.shown).toEqual(history);
 });
 
-test("changes that did not fit are asked for again", () => {
+test("changes that did not fit in the buffer are requested again", () => {
   const history = historyOf(CHANNEL, ["hidden", ...Array(HELD_MAX + 10).fill("edited")]);
   const reader = new Reader(CHANNEL);
   reader.reconnect(history);

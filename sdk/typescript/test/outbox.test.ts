@@ -5,7 +5,10 @@ import { Outbox } from "../src/core/outbox.ts";
 const ACK = { seq: 1, epoch: 1, ts_ms: 0, durability: "region", duplicate: false } as const;
 const ids = (entries: { id: string }[]) => entries.map(({ id }) => id);
 
-/** Entry `a2` is the third, and goes to conversation `a`. */
+/**
+ * Creates an outbox with one entry per conversation name. Entry `a2` is the third and belongs to
+ * conversation `a`.
+ */
 function outboxOf(conversations: Iterable<string>) {
   const outbox = new Outbox();
   for (const [position, conversation] of [...conversations].entries()) {
@@ -21,7 +24,7 @@ function outboxOf(conversations: Iterable<string>) {
   return outbox;
 }
 
-test("through any refusals and disconnects, each conversation is appended in order", () => {
+test("each conversation is appended in order despite any rejections and disconnects", () => {
   const outcomes = fc.array(fc.constantFrom("ack", "refused", "frame lost", "ack lost"));
   const property = fc.property(fc.array(fc.constantFrom(..."abc")), outcomes, (sends, outcomes) => {
     const outbox = outboxOf(sends);
@@ -43,14 +46,14 @@ test("through any refusals and disconnects, each conversation is appended in ord
   fc.assert(property, { numRuns: 500, seed: Number(process.env.HEARTH_SEED ?? 1) });
 });
 
-test("a retry waits as long as the edge says", () => {
+test("a retry waits for the delay that the edge specifies", () => {
   const outbox = outboxOf("aab");
   expect(ids(outbox.due(0))).toEqual(["a0", "b2"]);
   outbox.refused("a0", { code: "rate_limited", message: "", retryAfterMs: 700 }, 100);
   expect([ids(outbox.due(799)), ids(outbox.due(800))]).toEqual([[], ["a0"]]);
 });
 
-test("an entry fails after nine internal errors, stays, and holds up no other", () => {
+test("an entry fails after nine internal errors, stays in the outbox, and blocks no other", () => {
   const outbox = outboxOf("aa");
   for (let attempt = 0; attempt < 9; attempt++) {
     expect(ids(outbox.due(outbox.wakesAt()))).toEqual(["a0"]);
@@ -59,7 +62,7 @@ test("an entry fails after nine internal errors, stays, and holds up no other", 
   expect([outbox.find("a0")?.status, ids(outbox.due(0))]).toEqual(["failed", ["a1"]]);
 });
 
-test("an entry on the wire cannot be discarded", () => {
+test("an entry in flight cannot be discarded", () => {
   const outbox = outboxOf("aa");
   outbox.due(0);
   expect([outbox.discard("a0"), outbox.discard("a1")?.status]).toEqual([undefined, "discarded"]);

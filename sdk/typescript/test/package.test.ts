@@ -1,4 +1,4 @@
-/** The built package: run `npm run build` first. */
+/** Tests the built package. Run `npm run build` first. */
 
 import { readdirSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -11,7 +11,7 @@ const BUDGET_BYTES = 15_000;
 const DIST = new URL("../dist/", import.meta.url);
 const require = createRequire(import.meta.url);
 
-test("all modules together, minified and gzipped, keep the budget", () => {
+test("all modules together, minified and gzipped, stay within the size budget", () => {
   const modules = readdirSync(DIST).filter((name) => name.endsWith(".js"));
   expect(modules).toEqual(expect.arrayContaining(["index.js", "indexeddb.js"]));
   let bytes = 0;
@@ -24,7 +24,7 @@ test("all modules together, minified and gzipped, keep the budget", () => {
   expect(bytes).toBeLessThanOrEqual(BUDGET_BYTES);
 });
 
-test("CommonJS gets the same exports, without a dependency", () => {
+test("the CommonJS build has the same exports, and the package has no dependencies", () => {
   expect(Object.keys(require("@hearth/client")).sort()).toEqual(Object.keys(source).sort());
   expect(require("@hearth/client/indexeddb")).toHaveProperty("IndexedDbStore");
   expect(require("../package.json")).not.toHaveProperty("dependencies");

@@ -18,7 +18,7 @@ test("a round ends although two edges suggest each other", () => {
   expect(tried).toEqual([..."ab"]);
 });
 
-test("the pause doubles up to its bound, and starts over after a good session", () => {
+test("the delay doubles up to its limit, and resets after a successful session", () => {
   const rotation = new Rotation(BACKOFF);
   expect([1, 1, 1, 1, 0.5].map((random) => rotation.failed(random))).toEqual([
     100, 200, 400, 500, 250,
@@ -27,7 +27,7 @@ test("the pause doubles up to its bound, and starts over after a good session", 
   expect(rotation.failed(1)).toBe(100);
 });
 
-test("an edge with TLS sends nobody to one without", () => {
+test("an edge with TLS cannot redirect to one without TLS", () => {
   const rotation = new Rotation({ backoffMinMs: 1, backoffMaxMs: 1 });
   rotation.avoid("https://a", ["http://b", "https://c"]);
   expect([...rotation.round([])]).toEqual(["https://c"]);

@@ -3,7 +3,7 @@ import { Presence } from "../src/core/presence.ts";
 import { Receipts } from "../src/core/receipts.ts";
 import { Typing } from "../src/core/typing.ts";
 
-test("only the highest receipt of a second is sent, and read implies delivered", () => {
+test("only the highest receipt in each second is sent, and read implies delivered", () => {
   const receipts = new Receipts();
   receipts.add("a", "read", 1);
   expect(receipts.due(0)).toHaveLength(1);
@@ -13,7 +13,7 @@ test("only the highest receipt of a second is sent, and read implies delivered",
   expect(receipts.due(1_000)).toMatchObject([{ payload: { kind: "read", seq: 5 } }]);
 });
 
-test("the next session repeats only the receipts that may be lost", () => {
+test("the next session resends only the receipts that may have been lost", () => {
   const receipts = new Receipts();
   receipts.add("old", "read", 1);
   receipts.due(0);
@@ -23,7 +23,7 @@ test("the next session repeats only the receipts that may be lost", () => {
   expect(receipts.due(900_000)).toMatchObject([{ conversation_id: "recent" }]);
 });
 
-test("the next session hears the own state first, then the watches as they are now", () => {
+test("the next session sends the user's own presence first, then the current watches", () => {
   const presence = new Presence();
   presence.watch(["ann", "bob"]);
   presence.set("invisible");

@@ -11,7 +11,7 @@ function setUp() {
   return { emitter, shown, syncs: new Syncs(emitter) };
 }
 
-test("a slow reader leaves changes at the edge, and asks for them when it has room", async () => {
+test("a slow reader pauses delivery, and missed changes are requested when it has room", async () => {
   const { emitter, shown, syncs } = setUp();
   const [reader, history] = [emitter.read(), historyOf(GROUP, messages(6))];
   for (const change of history) syncs.take(change);
@@ -23,7 +23,7 @@ test("a slow reader leaves changes at the edge, and asks for them when it has ro
   expect([shown, syncs.isBehind]).toEqual([history, false]);
 });
 
-test("a reader that has stopped fails, and frees the others", async () => {
+test("a stalled reader fails and unblocks the others", async () => {
   const { emitter } = setUp();
   const reader = emitter.read();
   for (let n = 0; n < 9_000; n++) emitter.emit({ type: "outdated", conversation: GROUP });
@@ -31,14 +31,14 @@ test("a reader that has stopped fails, and frees the others", async () => {
   await expect(reader.next()).rejects.toMatchObject({ code: "overloaded" });
 });
 
-test("an abort ends a reader that waits", async () => {
+test("an abort ends a waiting reader", async () => {
   const stop = new AbortController();
   const next = setUp().emitter.read(stop.signal).next();
   stop.abort();
   expect(await next).toMatchObject({ done: true });
 });
 
-test("a refused ticket leaves its questions to a sync, at once", () => {
+test("after a rejected ticket its conversations are synced immediately", () => {
   const { syncs } = setUp();
   syncs.follow(GROUP, { seq: 3 });
   syncs.resume("used");
@@ -46,7 +46,7 @@ test("a refused ticket leaves its questions to a sync, at once", () => {
   expect([...syncs.due(0)]).toMatchObject([{ type: "sync", payload: { after: { [GROUP]: 3 } } }]);
 });
 
-test("a refusal costs only its own conversation", () => {
+test("an error affects only its own conversation", () => {
   const { syncs, shown } = setUp();
   for (const id of [GROUP, CHANNEL]) syncs.follow(id, { seq: 3 });
   expect([...syncs.due(0)]).toHaveLength(1);
@@ -58,7 +58,7 @@ test("a refusal costs only its own conversation", () => {
   expect([...syncs.due(900)][0]).toHaveProperty("payload.after", { [CHANNEL]: 3 });
 });
 
-test("the answer to an earlier follow does not count for a later one", () => {
+test("the response to an earlier follow does not apply to a later one", () => {
   const { syncs } = setUp();
   syncs.follow(GROUP, { seq: 5, ver: 9 });
   expect([...syncs.due(0)]).toHaveLength(1);
@@ -68,7 +68,7 @@ test("the answer to an earlier follow does not count for a later one", () => {
   expect([syncs.cursor(GROUP), syncs.isBehind]).toEqual([{ seq: 5, ver: 6 }, true]);
 });
 
-test("behind lasts until the announced message", () => {
+test("the client stays behind until the announced message arrives", () => {
   const { syncs } = setUp();
   const states = historyOf(GROUP, messages(3)).map((change, at) => {
     syncs.take(change);

@@ -69,7 +69,7 @@ pub fn schemas() -> Schemas {
     let mut received = settings.for_serialize().into_generator();
     requests().iter().for_each(|it| (it.add_schema)(&mut sent));
     responses().iter().for_each(|it| (it.add_schema)(&mut received));
-    wire::schema::add_client_envelope(&mut sent);
+    sent.subschema_for::<wire::client::request::RawEnvelope<'_>>();
     hooks::add_schemas(&mut sent, &mut received);
     moderation::add_schemas(&mut sent, &mut received);
     search::add_schemas(&mut received);

@@ -4,7 +4,7 @@ import { test } from "./support/stage.ts";
 import { Tab } from "./support/tab.ts";
 import { User } from "./support/user.ts";
 
-test("words written offline survive a reload and are sent once", async ({ stage }) => {
+test("a message written offline survives a reload and is sent once", async ({ stage }) => {
   const [user, ravi] = [stage.user("quinn"), stage.user("ravi", "ap-south")];
   const id = await ravi.direct(user);
   const seq = await ravi.post(id, "Platform 4");
@@ -53,7 +53,7 @@ test("two tabs share one socket, and the second takes over", async ({ stage }) =
   await expect(second.bodies).toHaveText(["one", "two", "three", "four"]);
 });
 
-test("a tab that does not lead keeps a slow edit whole, reconnects, and sees a mute end", async ({
+test("a follower tab preserves a slow edit, reconnects, and sees a mute expire", async ({
   stage,
 }) => {
   const [user, other] = [stage.user("slowpoke"), stage.user("hare")];
@@ -65,7 +65,7 @@ test("a tab that does not lead keeps a slow edit whole, reconnects, and sees a m
   await expect(second.connection).toContainText("Connected");
   await second.act("first", "More", "Edit");
   await expect(second.composer).toHaveValue("first");
-  // In one turn, so the outbox cannot answer between the two.
+  // Both edits happen in one event loop turn, so the outbox cannot respond in between.
   await second.composer.evaluate((field: HTMLTextAreaElement) => {
     for (const text of ["edited", "edited more"]) {
       field.value = text;
@@ -90,7 +90,9 @@ test("a tab that does not lead keeps a slow edit whole, reconnects, and sees a m
   await expect(second.page).toHaveTitle(/^\(1\)/);
 });
 
-test("a frozen leader is replaced, and a draft that it held up is sent once", async ({ stage }) => {
+test("a frozen leader tab is replaced, and the message it blocked is sent once", async ({
+  stage,
+}) => {
   const user = stage.user("frost");
   const id = await user.group("Ice", []);
   const first = await stage.signIn(user, id);
@@ -100,7 +102,8 @@ test("a frozen leader is replaced, and a draft that it held up is sent once", as
   const devtools = await first.page.context().newCDPSession(first.page);
   await devtools.send("Debugger.enable");
   const frozen = new Promise((resolve) => devtools.once("Debugger.paused", resolve));
-  // The worst moment: it has just begun a write to the cache, which the other tab reads at its start.
+  // Freeze at the worst moment: just after the tab starts a write to the cache, which the other tab
+  // reads when it takes over.
   await first.page.evaluate(() => {
     const { put } = IDBObjectStore.prototype;
     IDBObjectStore.prototype.put = function (...args) {
@@ -128,7 +131,7 @@ test("a frozen leader is replaced, and a draft that it held up is sent once", as
   expect(await user.history(id)).toEqual(["once", "thawed"]);
 });
 
-test("a full storage is told, and the chat goes on", async ({ stage }) => {
+test("full browser storage is reported, and the chat keeps working", async ({ stage }) => {
   const user = stage.user("uma");
   const id = await user.group("Attic", []);
   const uma = await stage.device();
@@ -142,7 +145,9 @@ test("a full storage is told, and the chat goes on", async ({ stage }) => {
   await expect.poll(() => user.history(id)).toEqual(["No room"]);
 });
 
-test("a region dies under the page: no error, everything there, in order", async ({ stage }) => {
+test("the page survives the loss of its region without errors, gaps or reordering", async ({
+  stage,
+}) => {
   test.slow();
   const mesh = await Mesh.up();
   try {
@@ -165,7 +170,7 @@ test("a region dies under the page: no error, everything there, in order", async
     }
     await expect(vera.connection).toHaveText(/^Connected to .(us-east|ap-south).$/);
 
-    // The page's own edge is gone, so only the service worker can start it.
+    // The page's edge is down, so only the service worker can load the page.
     await vera.cached("All here");
     await vera.page.reload();
     await expect(vera.bodies).toHaveText([...lines, "All here"]);

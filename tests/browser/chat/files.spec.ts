@@ -3,7 +3,9 @@ import { readFile, writeFile } from "node:fs/promises";
 import { expect } from "@playwright/test";
 import { test } from "./support/stage.ts";
 
-test("files come by button, drop and paste, and arrive in another region", async ({ stage }) => {
+test("files can be attached by button, drop and paste, and arrive in another region", async ({
+  stage,
+}) => {
   const [user, other] = [stage.user("painter"), stage.user("patron", "us-east")];
   const id = await user.direct(other);
   const [painter, patron] = [await stage.signIn(user, id), await stage.signIn(other, id)];
@@ -43,14 +45,14 @@ test("files come by button, drop and paste, and arrive in another region", async
   await expect(patron.feed.locator(".attachments")).toHaveCount(0);
 });
 
-test("a broken upload holds up no other message, and resumes at its missing part", async ({
+test("an interrupted upload blocks no other message, and resumes at the missing part", async ({
   stage,
 }) => {
   const user = stage.user("hauler");
   const id = await user.group("Cargo", []);
   const tab = await stage.signIn(user, id);
   const { page } = tab;
-  // The second part hangs until the story cuts it.
+  // The second part hangs until the test aborts it.
   await page.evaluate(() => {
     const { send } = XMLHttpRequest.prototype;
     const sizes: number[] = [];
@@ -58,7 +60,8 @@ test("a broken upload holds up no other message, and resumes at its missing part
     XMLHttpRequest.prototype.send = function (body: Blob) {
       if (sizes.push(body.size) !== 2) return send.call(this, body);
       const cut = () => {
-        // Only half: the browser's network process may deliver a body before it hears of the abort.
+        // Send only half, because the browser's network process may deliver the body before it
+        // handles the abort.
         send.call(this, body.slice(0, body.size / 2));
         this.abort();
       };
@@ -76,7 +79,7 @@ test("a broken upload holds up no other message, and resumes at its missing part
   await expect.poll(() => page.evaluate(() => "cut" in window)).toBe(true);
   await expect(page.getByRole("progressbar")).toHaveJSProperty("value", part);
   await page.evaluate("cut()");
-  await expect(page.getByRole("alert")).toHaveText("The upload broke off.");
+  await expect(page.getByRole("alert")).toHaveText("The upload was interrupted.");
   await tab.inspectWideAndNarrow("broken upload");
 
   await page.getByRole("link", { name: "Hearth" }).click();

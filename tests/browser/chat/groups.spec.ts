@@ -1,7 +1,7 @@
 import { expect } from "@playwright/test";
 import { test } from "./support/stage.ts";
 
-test("a group is made, joined by link, governed and left", async ({ stage }) => {
+test("a group can be created, joined by link, administered and left", async ({ stage }) => {
   const gil = await stage.signIn(stage.user("gil"));
   await gil.press("New conversation", "Group");
   await gil.page.getByLabel("Name", { exact: true }).fill("Choir");
@@ -39,7 +39,7 @@ test("a group is made, joined by link, governed and left", async ({ stage }) => 
   await expect(gil.header).toContainText("2 members");
 });
 
-test("a channel's reader reacts but does not post, until they are removed", async ({ stage }) => {
+test("a channel reader can react but not post, until they are removed", async ({ stage }) => {
   const [ida, jon] = [await stage.signIn(stage.user("ida")), await stage.signIn(stage.user("jon"))];
   await ida.press("New conversation", "Channel");
   await ida.page.getByLabel("Name", { exact: true }).fill("News");
@@ -61,7 +61,7 @@ test("a channel's reader reacts but does not post, until they are removed", asyn
   await jon.inspect("removed");
 });
 
-test("the inbox counts, pins, mutes and archives alike on two devices", async ({ stage }) => {
+test("unread counts, pins, mutes and archiving stay in sync on two devices", async ({ stage }) => {
   const [kim, leo] = [stage.user("kim"), stage.user("leo")];
   const [garden, market] = [await leo.group("Garden", [kim]), await leo.group("Market", [kim])];
   const [desk, phone] = [await stage.signIn(kim), await stage.signIn(stage.user("kim", "us-east"))];
@@ -94,7 +94,9 @@ test("the inbox counts, pins, mutes and archives alike on two devices", async ({
   await expect(names).toHaveText(["Garden"]);
 });
 
-test("an invite of another edge opens in this page, for this user", async ({ stage }) => {
+test("an invite link from another edge opens in the current page for the current user", async ({
+  stage,
+}) => {
   const [host, guest] = [stage.user("hosting"), stage.user("visiting", "ap-south")];
   const [id, direct] = [await host.group("Porch", []), await host.direct(guest)];
   const { code } = await host.http.post("/v1/groups/{id}/invites", { path: { id }, body: {} });

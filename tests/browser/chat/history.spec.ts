@@ -1,4 +1,4 @@
-// Real IRC history, read from its end to its start. It also prints the figures of docs/performance.md.
+// Real IRC history, read from its end to its start. It also prints the figures of docs/benchmarks.md.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,10 +8,10 @@ import type { Tab } from "./support/tab.ts";
 
 const LOGS = process.env.HEARTH_IRC_LOGS;
 const MESSAGES = 5_000;
-/** So many that each stays within one user's burst. */
+/** Enough authors that none exceeds the per-user burst limit. */
 const AUTHORS = 100;
 
-test("5,000 messages scroll by without a jump", async ({ stage }) => {
+test("scrolling through 5,000 messages never makes the view jump", async ({ stage }) => {
   test.slow();
   const [host, reader] = [stage.user("xia"), stage.user("yann")];
   const authors = Array.from({ length: AUTHORS }, (_, index) => stage.user(`irc-${index}`));
@@ -39,7 +39,7 @@ test("5,000 messages scroll by without a jump", async ({ stage }) => {
   expect(await anchor(tab), "a new message moves nothing").toEqual(reading);
 
   const pages = await scrollToStart(tab);
-  // The list may have read a page ahead before the first one was held.
+  // The list may have prefetched a page before the test started intercepting requests.
   expect(pages).toBeGreaterThanOrEqual(MESSAGES / 100 - 2);
   await expect(row(1)).toBeInViewport();
   expect(await tab.feed.getByRole("article").count()).toBeLessThan(60);
@@ -48,7 +48,9 @@ test("5,000 messages scroll by without a jump", async ({ stage }) => {
   console.log(`heap: ${heapBefore} MB, and ${heapAfter} MB after ${pages} more pages`);
 });
 
-/** Holds each page back until the list is at rest, and compares the anchor before and after it. */
+/**
+ * Delays each page until the list stops moving, and compares the anchor before and after it loads.
+ */
 async function scrollToStart(tab: Tab): Promise<number> {
   const held: Route[] = [];
   await tab.page.route(/messages\?before=/, (route) => held.push(route));
@@ -62,7 +64,9 @@ async function scrollToStart(tab: Tab): Promise<number> {
   }
 }
 
-/** A message in view and its place on the screen, once the list has been still for some frames. */
+/**
+ * Returns a visible message and its screen position, once the list has not moved for a few frames.
+ */
 function anchor(tab: Tab, wanted: { seq?: number; atTop?: boolean } = {}) {
   return tab.feed.evaluate(async (feed, { seq, atTop }) => {
     const box = feed.getBoundingClientRect();
@@ -90,7 +94,7 @@ async function heapMb(page: Page): Promise<number> {
   return Math.round((await devtools.send("Runtime.getHeapUsage")).usedSize / 1e5) / 10;
 }
 
-/** The messages of the logs in `HEARTH_IRC_LOGS`, or generated lines of varying length. */
+/** Returns the messages of the logs in `HEARTH_IRC_LOGS`, or generated lines of varying length. */
 function ircLines(): string[] {
   if (!LOGS)
     return Array.from({ length: MESSAGES }, (_, n) => `${n}${" some words".repeat((n * 7) % 13)}`);

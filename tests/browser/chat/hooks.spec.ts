@@ -6,7 +6,9 @@ import { Http } from "@hearth/client";
 import { expect } from "@playwright/test";
 import { test } from "./support/stage.ts";
 
-test("an admin makes hooks and a bot, and a hook's message carries the mark", async ({ stage }) => {
+test("an admin creates hooks and a bot, and a hook's message is labelled as such", async ({
+  stage,
+}) => {
   const received: string[] = [];
   const receiver = createServer(async (request, response) => {
     received.push(await text(request).catch(String));

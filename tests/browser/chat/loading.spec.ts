@@ -1,4 +1,5 @@
-// What the page weighs and how it starts. The times are printed for docs/performance.md, never asserted.
+// Tests the page's download size and startup. Timings are printed for docs/benchmarks.md, never
+// asserted.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
@@ -16,7 +17,7 @@ const SLOW = {
   uploadThroughput: 93_750,
 };
 
-test("the page keeps its budgets, can be installed, and paints from its cache", async ({
+test("the page stays within its size budgets, is installable, and renders from its cache", async ({
   stage,
 }) => {
   const user = stage.user("zoe");

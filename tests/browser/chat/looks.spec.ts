@@ -1,11 +1,11 @@
-// A lived-in inbox, wide and narrow, in each language. docs/chat.png is its first view.
+// A lived-in inbox, wide and narrow, in each language. docs/images/chat.png is its first view.
 
 import { expect } from "@playwright/test";
 import { test } from "./support/stage.ts";
 import { NARROW, WIDE } from "./support/tab.ts";
 import type { User } from "./support/user.ts";
 
-test("the views fit a phone, and turn round for Arabic", async ({ stage }) => {
+test("the views fit a phone screen, and are mirrored for Arabic", async ({ stage }) => {
   const id = await furnish(async (display_name) => {
     const user = stage.user(display_name.replace(/ .*/, "").toLowerCase());
     await user.http.patch("/v1/users/me", { body: { display_name } });

@@ -3,7 +3,7 @@ import { Mesh } from "../support/mesh.ts";
 import { Provider } from "../support/provider.ts";
 import { test } from "./support/stage.ts";
 
-test("a person is found by name, and their block refuses messages and edits in plain sight", async ({
+test("a user is found by name, and their block visibly rejects messages and edits", async ({
   stage,
 }) => {
   const [owner, seeker] = [stage.user("mia"), stage.user("ned")];

@@ -1,11 +1,12 @@
-// Chromium subscribes only at Google, so the story stands in for `subscribe` and delivers by DevTools.
-// tests/services/push.rs has the way from the mesh to a real browser.
+// Chromium can only subscribe with Google's push service, so this test stubs `subscribe` and
+// delivers pushes through DevTools. tests/services/push.rs covers delivery from the mesh to a real
+// browser.
 
 import { createECDH, randomBytes } from "node:crypto";
 import { expect } from "@playwright/test";
 import { test } from "./support/stage.ts";
 
-test("push is offered after the first message, shows once, and ends with the sign-out", async ({
+test("push is offered after the first message, notifies once, and stops after sign-out", async ({
   stage,
 }) => {
   const [user, other] = [stage.user("sleeper"), stage.user("rooster")];

@@ -1,7 +1,7 @@
 import { expect } from "@playwright/test";
 import { test } from "./support/stage.ts";
 
-test("a search marks its words, and leads to an old message by keyboard alone", async ({
+test("search highlights the matching words, and opens an old message using only the keyboard", async ({
   stage,
 }) => {
   const [user, other] = [stage.user("seeker"), stage.user("sage")];

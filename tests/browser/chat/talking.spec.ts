@@ -2,7 +2,7 @@ import { expect } from "@playwright/test";
 import { test } from "./support/stage.ts";
 import { Tab } from "./support/tab.ts";
 
-test("two people in two regions chat by following the page", async ({ stage, mesh }) => {
+test("two users in two regions chat by following the page's prompts", async ({ stage, mesh }) => {
   const ann = await stage.device();
   await ann.page.goto(`${mesh.region("eu-west").edge}/#/login/ann`);
   await expect(ann.page.getByLabel("Your name")).toHaveValue("ann");
@@ -26,7 +26,8 @@ test("two people in two regions chat by following the page", async ({ stage, mes
   await bob.inboxRow("ann").click();
   await expect(ann.message("kettle")).toContainText(/Read by .bob/);
   await expect(bob.page).toHaveTitle(/^Hearth/);
-  // Typing expires, and a loaded edge may drop it. So Bob types until Ann sees it.
+  // Typing indicators expire, and an overloaded edge may drop them, so Bob types until Ann sees
+  // one.
   await expect(async () => {
     await bob.composer.press("a");
     await expect(ann.page.locator(".typing")).toHaveText(/bob. is typing/, { timeout: 2_000 });
@@ -89,7 +90,9 @@ test("edits, reactions, replies, threads, pins and deletions reach the other sid
   await expect(dev.button("Pinned messages 1")).toBeHidden();
 });
 
-test("the keyboard is enough, and fast typing loses no letter", async ({ stage }) => {
+test("the chat is usable by keyboard alone, and fast typing loses no characters", async ({
+  stage,
+}) => {
   const user = stage.user("eli");
   const id = await user.group("Notes", []);
   const eli = await stage.signIn(user);

@@ -1,4 +1,5 @@
-// A game day at the console of `hearth up`. The page comes from eu-west, the region that is killed.
+// A failure drill at the console of `hearth up`. The page is served by eu-west, the region that is
+// killed.
 
 import { expect, type Page, test } from "@playwright/test";
 import { expectAccessible } from "../support/axe.ts";
@@ -41,7 +42,7 @@ test.afterAll(async () => {
   await mesh?.stop();
 });
 
-test("it shows the mesh, and Bob's messages from the edge to their home", async () => {
+test("the console shows the mesh, and the latency from Bob's edge to the home region", async () => {
   await expect(page.getByRole("status")).toContainText("All regions are up");
   await expect(card(page, "Mesh")).toContainText(/\d ms/);
   await expect(card(page, "us-east")).toContainText("1 session");
@@ -59,8 +60,11 @@ test("it shows the mesh, and Bob's messages from the edge to their home", async 
   expect(await read("/status")).toMatchObject({ node: "eu-west/core/1", state: "serving" });
 });
 
-test("a foreign Host is refused, except for probes and scrapes", async ({ browser, request }) => {
-  // Chromium takes every name under `localhost` to loopback, as a rebinding DNS server would.
+test("a foreign Host header is rejected, except for health probes and metric scrapes", async ({
+  browser,
+  request,
+}) => {
+  // Chromium resolves every subdomain of `localhost` to loopback, which simulates DNS rebinding.
   const foreign = await browser.newPage();
   const answer = await foreign.goto(`http://evil.localhost:${new URL(admin).port}/console/`);
   expect(answer?.status()).toBe(403);
@@ -76,7 +80,7 @@ test("a foreign Host is refused, except for probes and scrapes", async ({ browse
   );
 });
 
-test("an order without the secret is refused", async ({ request }) => {
+test("an admin command without the secret is rejected", async ({ request }) => {
   const data = { kind: "kill", region: "eu-west", reason: "mischief" };
   expect((await request.post(`${admin}/v1/orders`, { data })).status()).toBe(401);
   const dialog = await begin(page, "Kill eu-west");
@@ -108,7 +112,7 @@ test("a region is killed, and the timeline shows detection, takeover and pause",
   expect(await read("/status")).toMatchObject({ state: "killed", ready: false });
 });
 
-test("every view is accessible and fits a phone, from the dead region's listener", async () => {
+test("every view is accessible and fits a phone, served by the dead region's listener", async () => {
   await page.setViewportSize({ width: 380, height: 800 });
   await page.reload();
   await expect(card(page, "Events")).toContainText("eu-west is lost");
@@ -120,9 +124,9 @@ test("every view is accessible and fits a phone, from the dead region's listener
   await page.setViewportSize({ width: 1280, height: 900 });
 });
 
-test("a dry run of a failover says what would be missing, and changes nothing", async () => {
+test("a failover dry run shows the possible data loss, and changes nothing", async () => {
   const dialog = await begin(page, "Fail over eu-west");
-  // The reload has forgotten it.
+  // The reload cleared the secret.
   await unlock(dialog, secret);
   await expect(dialog).toContainText("would be missing until eu-west returns");
   await expect(dialog.getByRole("row", { name: /z1-r1-region-\d \d+ frame/ })).toHaveCount(4);
@@ -137,7 +141,7 @@ test("a dry run of a failover says what would be missing, and changes nothing", 
 
 test("the region is restored, and a conversation is moved", async () => {
   await confirm(await begin(page, "Restore eu-west"), "eu-west");
-  // A region that is failed over would have another headline.
+  // The headline would differ if the region had been failed over.
   await expect(page.getByRole("status")).toContainText("All regions are up", { timeout: 120_000 });
   await show(page, "Orders");
   await page.getByRole("textbox", { name: "Conversation" }).fill(group);

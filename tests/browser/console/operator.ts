@@ -1,4 +1,4 @@
-// What an operator does at the console.
+// Helpers for operator actions in the console.
 
 import { expect, type Locator, type Page } from "@playwright/test";
 
@@ -9,7 +9,7 @@ export async function show(page: Page, view: string): Promise<void> {
   await expect(page.getByRole("heading", { level: 1 })).toHaveText(view);
 }
 
-/** Clicks the button of an order, and returns its dialog. */
+/** Clicks the button of an admin command, and returns its dialog. */
 export async function begin(page: Page, order: string): Promise<Locator> {
   await page.getByRole("button", { name: order, exact: true }).click();
   return page.getByRole("dialog");
@@ -26,7 +26,7 @@ export async function fillIn(dialog: Locator, name: string, reason = "game day")
   return dialog.locator("[type=submit]");
 }
 
-/** The dialog closes when the order is done. */
+/** Submits the dialog, and waits for it to close when the command completes. */
 export async function confirm(dialog: Locator, name: string): Promise<void> {
   await (await fillIn(dialog, name)).click();
   await expect(dialog).toBeHidden({ timeout: 120_000 });

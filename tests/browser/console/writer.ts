@@ -1,4 +1,4 @@
-// Someone who chats while the operator watches.
+// A user who sends messages while the operator watches the console.
 
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
@@ -15,7 +15,7 @@ export class Writer {
     return new Writer(mesh.region(region).edge, await mesh.run("token", "--user", user));
   }
 
-  /** A new group, whose home is this writer's region. */
+  /** Creates a group whose home is this writer's region. */
   async group(members: string[]): Promise<string> {
     const answer = await fetch(`${this.edge}/v1/groups`, {
       method: "POST",
@@ -26,7 +26,7 @@ export class Writer {
     return (await answer.json()).conversation_id;
   }
 
-  /** Opens a session and writes into the conversation until the edge goes away. */
+  /** Opens a session and keeps sending messages until the edge disconnects. */
   async keepWriting(conversation_id: string, intervalMs = 300): Promise<void> {
     const headers = { authorization: `Bearer ${this.token}` };
     const socket = new WebSocket(`${this.edge}/v1/stream`, { headers });

@@ -1,4 +1,5 @@
-// An edge follows the keys of a real identity provider while sessions run.
+// Tests that an edge picks up the key rotations of a real identity provider while sessions are
+// open.
 
 import { randomUUID } from "node:crypto";
 import { expect, test } from "@playwright/test";
@@ -25,7 +26,7 @@ async function status(token: string): Promise<number> {
   return answer.status;
 }
 
-/** A session, and what it has heard: the types of frames, and at last its close code. */
+/** Opens a session that records the types of the frames it receives, followed by its close code. */
 async function session(token: string) {
   const socket = new WebSocket(`${edge()}/v1/stream`, "hearth.v1", bearer(token));
   const heard: unknown[] = [];
@@ -42,7 +43,7 @@ function withUnknownKid(token: string): string {
   return Buffer.from(header).toString("base64url") + token.slice(token.indexOf("."));
 }
 
-test("sessions follow a rotation, and a withdrawn key ends those that did not", async () => {
+test("renewed sessions survive a key rotation, and withdrawing a key closes the others", async () => {
   provider = await Provider.start();
   mesh = await Mesh.up({ world: provider.world("one-region") });
   const first = await provider.token();
@@ -69,7 +70,7 @@ test("sessions follow a rotation, and a withdrawn key ends those that did not", 
   expect(provider.keyFetches - fetchesBefore).toBeLessThanOrEqual(allowed);
 });
 
-test("an edge starts while its provider is down, and asks clients to come again", async () => {
+test("an edge starts while its provider is down, and responds with 503 until it is back", async () => {
   provider = await Provider.start();
   const token = await provider.token();
   provider.isDown = true;

@@ -3,9 +3,9 @@ import axe from "axe-core";
 
 const WCAG_22_AA = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"];
 
-/** Checks the view that the page shows now, dark and light. */
+/** Checks the accessibility of the current view in dark and light mode. */
 export async function expectAccessible(page: Page, view: string): Promise<void> {
-  // Evaluated, because the page's CSP admits no injected script.
+  // The source is evaluated, because the page's CSP blocks injected scripts.
   if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(axe.source);
   for (const colorScheme of ["dark", "light"] as const) {
     await page.emulateMedia({ colorScheme, reducedMotion: "reduce" });

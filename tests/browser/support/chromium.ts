@@ -1,4 +1,4 @@
-// The machine's own Chromium: Playwright downloads no browser here.
+// Uses the locally installed Chromium, so that Playwright does not have to download a browser.
 
 import { execSync } from "node:child_process";
 

@@ -1,4 +1,4 @@
-// A real `hearth up` in a folder of its own.
+// Runs a real `hearth up` in a temporary directory.
 
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -25,7 +25,7 @@ export class Mesh {
     readonly regions: Region[],
   ) {}
 
-  /** `world` is the text of a world file; without it the mesh has the three default regions. */
+  /** `world` is the content of a world file. By default the mesh has three regions. */
   static async up({ world }: { world?: string } = {}): Promise<Mesh> {
     const folder = await mkdtemp(join(tmpdir(), "hearth-"));
     const command = ["up", "--json", "--data", join(folder, "data")];
@@ -52,7 +52,7 @@ export class Mesh {
     return region;
   }
 
-  /** Runs a command of `hearth` against this mesh, and returns its output. */
+  /** Runs a `hearth` command against this mesh, and returns its output. */
   async run(...args: string[]): Promise<string> {
     const env = { ...process.env, HEARTH_DATA: join(this.folder, "data") };
     return (await promisify(execFile)(HEARTH, args, { env })).stdout.trim();

@@ -1,4 +1,4 @@
-// A real OpenID provider on loopback. Its tokens name no tenant, as those of most providers.
+// A real OpenID provider on loopback. As with most providers, its tokens have no tenant claim.
 
 import { generateKeyPairSync, randomUUID } from "node:crypto";
 import { once } from "node:events";
@@ -20,18 +20,18 @@ function newKey() {
 }
 
 export class Provider {
-  /** How often its keys were asked for. */
+  /** Number of requests for the key set. */
   keyFetches = 0;
-  /** While set, it answers 503. */
+  /** While set, the provider responds with 503. */
   isDown = false;
-  /** The first one signs. */
+  /** The published keys. The first one signs new tokens. */
   private keys = [newKey()];
   private pages: string[] = [];
   private handler?: RequestListener;
   private readonly server = createServer((request, response) => {
     if (this.isDown) return response.writeHead(503).end();
     if (request.url === "/jwks") this.keyFetches += 1;
-    // Its sign-in form would load a font from the internet.
+    // Prevent the sign-in form from loading a font from the internet.
     response.setHeader("content-security-policy", "style-src 'unsafe-inline'");
     this.handler ??= new Oidc(this.issuer, this.configuration()).callback();
     return this.handler(request, response);
@@ -49,7 +49,7 @@ export class Provider {
     return `http://127.0.0.1:${(this.server.address() as AddressInfo).port}`;
   }
 
-  /** A shipped world whose tenant `demo` signs in here. */
+  /** Returns a shipped world in which the tenant `demo` uses this provider. */
   world(shipped = "three-regions"): string {
     return `${readFileSync(join(ROOT, `topology/worlds/${shipped}.toml`), "utf8")}
       [[issuer]]
@@ -66,13 +66,13 @@ export class Provider {
     this.handler = undefined;
   }
 
-  /** Signs with a new key from now on, and keeps publishing so many of the last ones. */
+  /** Switches to a new signing key, and keeps publishing the `keep` most recent old keys. */
   rotate({ keep }: { keep: number }): void {
     this.keys = [newKey(), ...this.keys.slice(0, keep)];
     this.handler = undefined;
   }
 
-  /** Fills in its forms, on a page that was sent here. */
+  /** Fills in the sign-in and consent forms on a page that was redirected to the provider. */
   async signIn(page: Page, user: string): Promise<void> {
     await page.locator("[name=login]").fill(user);
     await page.locator("[name=password]").fill("any");
@@ -80,7 +80,7 @@ export class Provider {
     await page.getByRole("button", { name: "Continue" }).click();
   }
 
-  /** An access token of the user `machine`, by client credentials. */
+  /** Returns an access token for the user `machine`, using the client credentials grant. */
   async token(): Promise<string> {
     const grant = { grant_type: "client_credentials", resource: RESOURCE, ...MACHINE };
     const body = new URLSearchParams(grant);

@@ -1,4 +1,4 @@
-# One node of the test cluster. `src/cassandra.rs` fills in what stands between @.
+# One node of the test cluster. `src/cassandra.rs` fills in the placeholders between @ signs.
 cluster_name: hearth-tests
 partitioner: org.apache.cassandra.dht.Murmur3Partitioner
 endpoint_snitch: GossipingPropertyFileSnitch
@@ -16,7 +16,7 @@ auto_bootstrap: false
 commitlog_sync: batch
 paxos_variant: v2
 
-# Everybody who connects shows a password; at the second port also a certificate.
+# Every client needs a password. The second port also requires a client certificate.
 authenticator: PasswordAuthenticator
 authorizer: CassandraAuthorizer
 native_transport_port_ssl: 9142
@@ -29,7 +29,7 @@ client_encryption_options:
   keystore: @ACCESS@/server.pem
   truststore: @ACCESS@/ca.pem
 
-# Small and quick: three of them share a machine with what they test.
+# Tuned for low memory use and speed: three nodes share a machine with the code under test.
 commitlog_segment_size: 8MiB
 commitlog_total_space: 128MiB
 memtable_heap_space: 64MiB

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The server of the test cluster, pinned. `mvn dependency:copy-dependencies` brings it and what it stands on. -->
+<!-- The server of the test cluster, pinned. `mvn dependency:copy-dependencies` downloads it and its dependencies. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0"
          xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
          xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 http://maven.apache.org/xsd/maven-4.0.0.xsd">

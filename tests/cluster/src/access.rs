@@ -1,8 +1,7 @@
-//! What the cluster asks of everybody who connects: a user with a password, and TLS with a
-//! certificate on both sides.
+//! Credentials that the cluster requires from clients: a user name, a password and mutual TLS.
 //!
-//! All of it stands in one folder, as an operator would have it. `HEARTH_CQL_ACCESS` names the
-//! folder for a cluster that runs already.
+//! All files are kept in one directory, as they would be in a deployment. For an existing cluster,
+//! `HEARTH_CQL_ACCESS` specifies that directory.
 
 use std::fs;
 use std::net::IpAddr;
@@ -18,31 +17,35 @@ use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
-/// Names the folder.
+/// Environment variable that specifies the credentials directory.
 pub(crate) const VARIABLE: &str = "HEARTH_CQL_ACCESS";
 
-/// The folder.
+/// A directory that contains credentials.
 #[derive(Clone, Debug)]
 pub struct Access(PathBuf);
 
 impl Access {
-    /// For a running cluster. None: it lets anybody in, without TLS.
+    /// Returns the credentials of an existing cluster, or `None` if it uses neither authentication
+    /// nor TLS.
     pub(crate) fn given() -> Option<Self> {
         std::env::var_os(VARIABLE).map(|folder| Self(folder.into()))
     }
 
-    /// For new servers at these addresses.
+    /// Generates credentials for new servers at these addresses.
     #[must_use]
     pub fn make(folder: &Path, servers: &[IpAddr]) -> Self {
-        fs::create_dir_all(folder).expect("the target folder can be written");
+        fs::create_dir_all(folder).expect("the target directory is writable");
         let access = Self(folder.to_owned());
         access.write("user", "hearth");
         access.write("password", "not the one that every cluster has");
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate().expect("failed to generate or parse a key");
         let mut ca = named("the authority of the test cluster");
         ca.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         ca.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        access.write("ca.pem", &ca.self_signed(&key).expect("a certificate").pem());
+        access.write(
+            "ca.pem",
+            &ca.self_signed(&key).expect("failed to create or parse a certificate").pem(),
+        );
         let issuer = Issuer::new(ca, key);
         let mut server = named("a server of the test cluster");
         server.subject_alt_names =
@@ -55,19 +58,20 @@ impl Access {
         access
     }
 
-    /// The folder.
+    /// Returns the path of the directory.
     #[must_use]
     pub fn folder(&self) -> &Path {
         &self.0
     }
 
-    /// One of its files: `password`, `ca.pem`, `client.pem`, `client.key.pem`.
+    /// Returns the path of a file in the directory: `password`, `ca.pem`, `client.pem` or
+    /// `client.key.pem`.
     #[must_use]
     pub fn file(&self, name: &str) -> PathBuf {
         self.0.join(name)
     }
 
-    /// What stands in one of its files.
+    /// Returns the trimmed content of a file in the directory.
     #[must_use]
     pub fn text(&self, name: &str) -> String {
         let file = self.file(name);
@@ -75,35 +79,40 @@ impl Access {
         text.unwrap_or_else(|error| panic!("{}: {error}", file.display())).trim().to_owned()
     }
 
-    /// The user that it lets in.
+    /// Returns the user name.
     #[must_use]
     pub fn user(&self) -> String {
         self.text("user")
     }
 
-    /// For a client with the certificate of the folder.
+    /// Returns a TLS configuration that uses the client certificate.
     #[must_use]
     pub fn tls(&self) -> Arc<ClientConfig> {
         let certificate = |name: &str| {
-            CertificateDer::from_pem_slice(self.text(name).as_bytes()).expect("a certificate")
+            CertificateDer::from_pem_slice(self.text(name).as_bytes())
+                .expect("failed to create or parse a certificate")
         };
         let mut roots = RootCertStore::empty();
-        roots.add(certificate("ca.pem")).expect("an authority");
+        roots.add(certificate("ca.pem")).expect("the CA certificate is valid");
         let key = PrivateKeyDer::from_pem_slice(self.text("client.key.pem").as_bytes());
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .expect("ring knows them")
+            .expect("ring supports the default TLS versions")
             .with_root_certificates(roots)
-            .with_client_auth_cert(vec![certificate("client.pem")], key.expect("a key"));
-        Arc::new(config.expect("certificate and key fit"))
+            .with_client_auth_cert(
+                vec![certificate("client.pem")],
+                key.expect("failed to generate or parse a key"),
+            );
+        Arc::new(config.expect("the key matches the certificate"))
     }
 
-    /// Writes one of its files, for its owner alone.
+    /// Writes a file in the directory that only its owner can access.
     pub fn write(&self, name: &str, text: &str) {
         let file = self.file(name);
-        fs::write(&file, text).expect("the target folder can be written");
-        fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).expect("it is ours");
+        fs::write(&file, text).expect("the target directory is writable");
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o600))
+            .expect("it is owned by this process");
     }
 }
 
@@ -113,7 +122,7 @@ fn named(name: &str) -> CertificateParams {
     params
 }
 
-/// The certificate and its key.
+/// Issues a certificate, and returns it with its private key.
 fn issue(
     mut params: CertificateParams,
     purpose: ExtendedKeyUsagePurpose,
@@ -121,6 +130,9 @@ fn issue(
 ) -> (String, String) {
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![purpose];
-    let key = KeyPair::generate().expect("a key");
-    (params.signed_by(&key, issuer).expect("a certificate").pem(), key.serialize_pem())
+    let key = KeyPair::generate().expect("failed to generate or parse a key");
+    (
+        params.signed_by(&key, issuer).expect("failed to create or parse a certificate").pem(),
+        key.serialize_pem(),
+    )
 }

@@ -1,75 +1,77 @@
-//! A real Cassandra cluster: a datacenter of one node in each region.
+//! A real Cassandra cluster with one single-node datacenter per region.
 //!
-//! The jars come from Maven, pinned by `cassandra/pom.xml`, and are kept under the target folder.
-//! `HEARTH_CQL=host,host,host` takes a cluster that runs already instead, one host of each
-//! datacenter; it is neither stopped nor paused.
+//! The jars are fetched with Maven, pinned by `cassandra/pom.xml` and cached in the target
+//! directory. Set `HEARTH_CQL=host,host,host`, with one host per datacenter, to use an existing
+//! cluster instead. An existing cluster is never stopped or paused.
 //!
-//! Its servers take TLS with certificates on both sides at one port, and plain connections at
-//! another. Both want a password.
+//! The servers accept mutual TLS on one port and plaintext connections on another. Both require a
+//! password.
 
 use std::fs::{self, File};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::access::Access;
 use crate::cql::Cql;
 use crate::hosts::Hosts;
 use crate::reaper::Reaper;
 
-/// Ends a hang: the three need 10 to 20 s until they answer each other.
+/// Upper bound for startup. The three nodes normally take 10 to 20 s to reach each other.
 const START_TIMEOUT: Duration = Duration::from_secs(240);
-/// The port of a running cluster, unless it says another; our own servers take plain connections
-/// there.
+/// Default port of an existing cluster. Servers started by this crate accept plaintext connections
+/// on it.
 const CQL_PORT: u16 = 9042;
-/// Where our own servers take TLS only.
+/// TLS-only port of the servers started by this crate.
 const TLS_PORT: u16 = 9142;
-/// Evenly over the ring.
+/// Initial tokens, spaced evenly around the ring.
 const TOKENS: [&str; 3] = ["-9223372036854775808", "-3074457345618258603", "3074457345618258602"];
 
-/// Three datacenters that answer.
+/// A running cluster of three datacenters.
 #[derive(Debug)]
 pub struct Cluster {
-    /// One of each datacenter, in the order of the regions.
+    /// One node per datacenter, in region order.
     pub nodes: Vec<Node>,
-    /// What they ask of everybody who connects. None: nothing.
+    /// The credentials that clients need, if any.
     pub access: Option<Access>,
 }
 
-/// A node.
+/// A Cassandra node.
 #[derive(Debug)]
 pub struct Node {
     /// The address of its CQL port.
     pub address: SocketAddr,
     /// The name of its datacenter.
     pub datacenter: String,
-    /// None when it was not started here.
-    ours: Option<Ours>,
+    /// `None` if the node belongs to an existing cluster.
+    ours: Option<ManagedNode>,
 }
 
 #[derive(Debug)]
-struct Ours {
+struct ManagedNode {
     hosts: Arc<Hosts>,
     reaper: Arc<Reaper>,
-    /// From 1.
+    /// Region number, starting at 1.
     region: usize,
     home: PathBuf,
     jars: PathBuf,
-    /// None while it is dead.
+    /// `None` while the node is not running.
     process: Mutex<Option<Child>>,
 }
 
 impl Cluster {
-    /// The cluster that `HEARTH_CQL` names, or a new one on these hosts. None, with the reason on
-    /// stderr, when this machine cannot run one.
+    /// Connects to the cluster in `HEARTH_CQL`, or starts a new one on `hosts`. Returns `None` and
+    /// prints the reason to stderr if this machine cannot run a cluster.
     ///
     /// # Panics
-    /// When the cluster does not come up; and with `HEARTH_CI` set also when this machine cannot
-    /// run one.
+    /// Panics if the cluster fails to start. With `HEARTH_CI` set, also panics if this machine
+    /// cannot run a cluster.
     #[must_use]
     pub fn take(hosts: &Arc<Hosts>, reaper: &Arc<Reaper>) -> Option<Self> {
         if let Ok(hosts) = std::env::var("HEARTH_CQL") {
@@ -78,7 +80,8 @@ impl Cluster {
         for program in ["java", "mvn"] {
             if !runs(program) {
                 crate::skip(&format!(
-                    "`{program}` is not there: install JDK 17 and Maven, or name a running cluster in HEARTH_CQL=host,host,host"
+                    "`{program}` not found: install JDK 17 and Maven, or specify a running \
+                     cluster with HEARTH_CQL=host,host,host"
                 ));
                 return None;
             }
@@ -86,10 +89,11 @@ impl Cluster {
         Some(Self::start(hosts, reaper))
     }
 
-    /// One that runs already: three hosts, one of each datacenter, with commas between them.
+    /// Connects to an existing cluster. `hosts` is a comma-separated list of three hosts, one per
+    /// datacenter.
     ///
     /// # Panics
-    /// When one of them is not there.
+    /// Panics if a host is unreachable.
     #[must_use]
     pub fn running(hosts: &str) -> Self {
         let access = Access::given();
@@ -100,14 +104,14 @@ impl Cluster {
             let address = std::net::ToSocketAddrs::to_socket_addrs(&with_port)
                 .ok()
                 .and_then(|mut found| found.next())
-                .unwrap_or_else(|| panic!("{host} is no address"));
+                .unwrap_or_else(|| panic!("cannot resolve {host}"));
             let datacenter = Cql::connect(address, access.as_ref())
                 .and_then(|mut cql| cql.text("SELECT data_center FROM system.local"))
                 .unwrap_or_else(|error| panic!("{host}: {error}"));
             Node { address, datacenter, ours: None }
         });
         let nodes: Vec<Node> = nodes.collect();
-        assert_eq!(nodes.len(), TOKENS.len(), "three hosts are wanted, one of each datacenter");
+        assert_eq!(nodes.len(), TOKENS.len(), "expected three hosts, one per datacenter");
         Self { nodes, access }
     }
 
@@ -132,7 +136,7 @@ impl Cluster {
                     ("ACCESS", &access.folder().display().to_string()),
                 ],
             );
-            let ours = Ours {
+            let ours = ManagedNode {
                 hosts: Arc::clone(hosts),
                 reaper: Arc::clone(reaper),
                 region: n + 1,
@@ -149,30 +153,30 @@ impl Cluster {
             node
         });
         let cluster = Self { nodes: nodes.collect(), access: Some(access) };
-        cluster.until("our user", |node| cluster.admit(node));
+        cluster.until("creating the test user", |node| cluster.admit(node));
         cluster.wait();
         cluster
     }
 
-    /// Makes our own user, as the one that a new cluster has. May be repeated.
+    /// Creates the test user, using Cassandra's default superuser. Idempotent.
     fn admit(&self, node: &Node) -> io::Result<()> {
-        let access = self.access.as_ref().expect("it was made");
+        let access = self.access.as_ref().expect("a new cluster has credentials");
         let mut cql = Cql::log_in(node.address, Some(access), Some(("cassandra", "cassandra")))?;
         let (user, password) = (access.user(), access.text("password"));
         let copies: String =
             self.nodes.iter().map(|node| format!(", '{}': 1", node.datacenter)).collect();
         for statement in [
-            // Passwords are read at a quorum of the own datacenter.
+            // Passwords are read at a quorum of the local datacenter.
             format!(
                 "ALTER KEYSPACE system_auth WITH replication = {{'class': 'NetworkTopologyStrategy'{copies}}}"
             ),
             format!(
                 "CREATE ROLE IF NOT EXISTS {user} WITH PASSWORD = '{password}' AND LOGIN = true"
             ),
-            // What Hearth asks for (docs/operations.md).
+            // The permissions that Hearth requires (docs/guides/database.md).
             format!("GRANT CREATE ON ALL KEYSPACES TO {user}"),
             format!("GRANT SELECT ON KEYSPACE system_views TO {user}"),
-            // What `wait` reads.
+            // Needed by `wait`.
             format!("GRANT SELECT ON KEYSPACE system_distributed TO {user}"),
         ] {
             cql.query(&statement, Cql::ONE)?;
@@ -180,16 +184,17 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until each node reads from all three: an open port is not a quorum.
+    /// Waits until every node can read from all three datacenters. An open port does not imply a
+    /// quorum.
     ///
     /// # Panics
-    /// When one of them ends, or is not there in time.
+    /// Panics if a node exits or does not become ready in time.
     pub fn wait(&self) {
-        // Three copies, so one in each datacenter.
+        // This table has three replicas, one in each datacenter.
         const ON_ALL: &str = "SELECT parent_id FROM system_distributed.parent_repair_history \
                               WHERE parent_id = 00000000-0000-1000-8000-000000000000";
         let access = self.access.as_ref();
-        self.until("an answer of all", |node| {
+        self.until("reading from all datacenters", |node| {
             Cql::connect(node.address, access)?.query(ON_ALL, Cql::ALL).map(drop)
         });
     }
@@ -200,7 +205,7 @@ impl Cluster {
             while let Err(error) = ask(node) {
                 assert!(
                     node.is_alive() && begun.elapsed() < START_TIMEOUT,
-                    "{what}: {} does not answer ({error}). The end of its log:\n{}",
+                    "{what}: {} is not responding ({error}). End of its log:\n{}",
                     node.datacenter,
                     node.end_of_log()
                 );
@@ -211,67 +216,68 @@ impl Cluster {
 }
 
 impl Node {
-    /// Where it takes connections without TLS; none when it was not started here.
+    /// Returns the node's plaintext address, or `None` if it belongs to an existing cluster.
     #[must_use]
     pub fn plain(&self) -> Option<SocketAddr> {
-        self.is_ours().then(|| SocketAddr::new(self.address.ip(), CQL_PORT))
+        self.is_managed().then(|| SocketAddr::new(self.address.ip(), CQL_PORT))
     }
 
-    /// Whether it may be killed and paused: it was started here.
+    /// Returns whether this crate started the node, in which case it may be killed or paused.
     #[must_use]
-    pub fn is_ours(&self) -> bool {
+    pub fn is_managed(&self) -> bool {
         self.ours.is_some()
     }
 
-    /// The folder of all its files; none when it was not started here.
+    /// Returns the node's data directory, or `None` if it belongs to an existing cluster.
     #[must_use]
     pub fn folder(&self) -> Option<&Path> {
         self.ours.as_ref().map(|ours| ours.home.as_path())
     }
 
-    /// Its process; none when it was not started here, or is dead.
+    /// Returns the node's process id, or `None` if it is not running or belongs to an existing
+    /// cluster.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.ours.as_ref().and_then(|ours| ours.process().as_ref().map(Child::id))
     }
 
-    /// SIGSTOP: it holds its sockets and answers nothing.
+    /// Sends SIGSTOP. The node keeps its sockets open but stops responding.
     ///
     /// # Panics
-    /// When it was not started here.
+    /// Panics if the node belongs to an existing cluster.
     pub fn pause(&self) {
         self.signal("STOP");
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT.
     ///
     /// # Panics
-    /// When it was not started here.
+    /// Panics if the node belongs to an existing cluster.
     pub fn wake(&self) {
         self.signal("CONT");
     }
 
-    /// SIGKILL, and waits for its end.
+    /// Sends SIGKILL and waits for the process to exit.
     ///
     /// # Panics
-    /// When it was not started here, or is dead.
+    /// Panics if the node is not running or belongs to an existing cluster.
     pub fn kill(&self) {
         let ours = self.ours();
-        let mut process = ours.process().take().expect("it lives");
-        process.kill().expect("a signal");
-        process.wait().expect("its end");
+        let mut process = ours.process().take().expect("the process is running");
+        process.kill().expect("failed to kill the process");
+        process.wait().expect("failed to wait for the process");
         ours.reaper.gone(process.id());
     }
 
-    /// Starts it on what it has on its disk. See [`Cluster::wait`].
+    /// Starts the node on its existing data. See [`Cluster::wait`].
     ///
     /// # Panics
-    /// When it was not started here, or lives.
+    /// Panics if the node is already running or belongs to an existing cluster.
     pub fn start(&self) {
         let ours = self.ours();
         let process = ours.launch();
         ours.reaper.process(process.id());
-        assert!(ours.process().replace(process).is_none(), "it lives already");
+        assert!(ours.process().replace(process).is_none(), "the node is already running");
     }
 
     fn is_alive(&self) -> bool {
@@ -281,20 +287,20 @@ impl Node {
             .is_some_and(|process| process.try_wait().is_ok_and(|ended| ended.is_none()))
     }
 
-    fn ours(&self) -> &Ours {
-        self.ours.as_ref().expect("a cluster of HEARTH_CQL is not ours to signal")
+    fn ours(&self) -> &ManagedNode {
+        self.ours.as_ref().expect("cannot send signals to the cluster in HEARTH_CQL")
     }
 
     fn signal(&self, name: &str) {
-        let pid = self.pid().expect("it was started here, and lives");
+        let pid = self.pid().expect("the node was started by this crate and is running");
         let status = Command::new("kill").arg(format!("-{name}")).arg(pid.to_string()).status();
-        assert!(status.is_ok_and(|status| status.success()), "SIG{name} to {pid}");
+        assert!(status.is_ok_and(|status| status.success()), "failed to send SIG{name} to {pid}");
     }
 
     fn end_of_log(&self) -> String {
         let log = self.ours.as_ref().map(|ours| ours.home.join("stdout.log"));
         let log = log.and_then(|log| fs::read_to_string(log).ok()).unwrap_or_default();
-        // An orderly shutdown flushes every table, which would hide its cause.
+        // A clean shutdown logs a flush of every table, which would hide the cause of the shutdown.
         let lines: Vec<&str> =
             log.lines().filter(|line| !line.to_lowercase().contains("flush")).collect();
         let exit = self.ours.as_ref().and_then(|ours| ours.process().as_mut()?.try_wait().ok()?);
@@ -303,18 +309,18 @@ impl Node {
     }
 }
 
-impl Ours {
+impl ManagedNode {
     fn launch(&self) -> Child {
         let home = &self.home;
-        let out = File::create(home.join("stdout.log")).expect("the target folder can be written");
-        let err = out.try_clone().expect("a file has two handles");
+        let out = File::create(home.join("stdout.log")).expect("the target directory is writable");
+        let err = out.try_clone().expect("failed to clone the file handle");
         let mut java = self.hosts.command(self.region, "java");
-        // A small first heap: as root, Cassandra locks all of it into memory.
+        // Start with a small heap, because Cassandra locks all of it into memory when run as root.
         java.args(["-Xms64m", "-Xmx256m", "-XX:MaxDirectMemorySize=256m", "-Xss512k"]);
-        // These start fastest on few cores.
+        // These options give the fastest startup on few cores.
         java.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:ActiveProcessorCount=2"]);
         java.args(["-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"]);
-        // Bytes. It would measure them for six seconds.
+        // In bytes. Without this setting, Cassandra spends six seconds measuring the overhead.
         java.arg("-Dcassandra.memtable.row_overhead_size=180");
         java.arg("-XX:+ExitOnOutOfMemoryError");
         java.args(["--add-exports", "java.base/jdk.internal.ref=ALL-UNNAMED"]);
@@ -328,21 +334,22 @@ impl Ours {
             "-Djdk.attach.allowAttachSelf=true",
             "-Dio.netty.tryReflectionSetAccessible=true",
         ]);
-        // No other server joins.
+        // No other server will join, so the waits for the ring can be skipped.
         java.args([
             "-Dcassandra.ring_delay_ms=1000",
             "-Dcassandra.skip_wait_for_gossip_to_settle=0",
         ]);
         java.args(["-Dcassandra.consistent.rangemovement=false", "-Dcassandra-foreground=yes"]);
-        // The first user soon, passwords in every datacenter, and checked in no time.
+        // Create the superuser early, replicate passwords to every datacenter, and make password
+        // checks cheap.
         java.args([
             "-Dcassandra.superuser_setup_delay_ms=500",
             "-Dcassandra.system_auth.default_rf=3",
             "-Dcassandra.auth_bcrypt_gensalt_log2_rounds=4",
         ]);
-        // A full disk ends it with SIGBUS, of which it writes a report.
+        // A full disk crashes the JVM with SIGBUS, and the JVM then writes a crash report.
         java.arg(format!("-XX:ErrorFile={}", home.join("crash.log").display()));
-        // Tests look for bytes in its files.
+        // Tests search the data files for plaintext.
         java.arg("-Dcassandra.sstable_compression_default=false");
         java.arg(format!("-Dcassandra.config=file:{}", home.join("cassandra.yaml").display()));
         java.arg(format!(
@@ -353,15 +360,11 @@ impl Ours {
         java.arg(format!("-Dlogback.configurationFile={}", recipe().join("logback.xml").display()));
         java.arg("-cp").arg(format!("{}/*", self.jars.display()));
         java.arg("org.apache.cassandra.service.CassandraDaemon");
-        java.stdin(Stdio::null())
-            .stdout(out)
-            .stderr(err)
-            .spawn()
-            .expect("java was there a moment ago")
+        java.stdin(Stdio::null()).stdout(out).stderr(err).spawn().expect("failed to run java")
     }
 
-    fn process(&self) -> std::sync::MutexGuard<'_, Option<Child>> {
-        self.process.lock().unwrap_or_else(PoisonError::into_inner)
+    fn process(&self) -> parking_lot::MutexGuard<'_, Option<Child>> {
+        self.process.lock()
     }
 }
 
@@ -383,18 +386,18 @@ impl Drop for Cluster {
 }
 
 fn runs(program: &str) -> bool {
-    // java says its version with one dash, mvn with either.
+    // `java` requires `-version` with a single dash. `mvn` accepts both forms.
     let run =
         Command::new(program).arg("-version").stdout(Stdio::null()).stderr(Stdio::null()).status();
     run.is_ok_and(|status| status.success())
 }
 
-/// The folder with what every node is started with.
+/// Returns the directory with the configuration templates for the nodes.
 fn recipe() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("cassandra")
 }
 
-/// Where the jars and the servers' data are kept.
+/// Returns the directory for the jars and the servers' data.
 fn cache() -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2);
     root.expect("this package is in tests/cluster").join("target/cassandra")
@@ -402,12 +405,13 @@ fn cache() -> PathBuf {
 
 fn configure(home: &Path, datacenter: &str, values: &[(&str, &str)]) {
     _ = fs::remove_dir_all(home);
-    fs::create_dir_all(home).expect("the target folder can be written");
-    let mut yaml = fs::read_to_string(recipe().join("cassandra.yaml")).expect("the tree has it");
+    fs::create_dir_all(home).expect("the target directory is writable");
+    let mut yaml = fs::read_to_string(recipe().join("cassandra.yaml"))
+        .expect("the file exists in the repository");
     for (name, value) in values {
         yaml = yaml.replace(&format!("@{name}@"), value);
     }
-    fs::write(home.join("cassandra.yaml"), yaml).expect("the target folder can be written");
+    fs::write(home.join("cassandra.yaml"), yaml).expect("the target directory is writable");
     let place = format!("dc={datacenter}\nrack=rack1\n");
-    fs::write(home.join("rackdc.properties"), place).expect("the target folder can be written");
+    fs::write(home.join("rackdc.properties"), place).expect("the target directory is writable");
 }

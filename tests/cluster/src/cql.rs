@@ -1,4 +1,4 @@
-//! Enough of CQL's binary protocol, version 4, to ask a server whether it is there.
+//! A minimal client for version 4 of the CQL binary protocol, sufficient for readiness checks.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -8,7 +8,7 @@ use rustls::{ClientConnection, StreamOwned};
 
 use crate::access::Access;
 
-/// A connection of a user.
+/// An authenticated connection.
 pub(crate) struct Cql(Box<dyn Stream>);
 
 trait Stream: Read + Write {}
@@ -18,14 +18,14 @@ impl Cql {
     pub(crate) const ONE: u16 = 1;
     pub(crate) const ALL: u16 = 5;
 
-    /// As the user of the access.
+    /// Connects as the user in `access`.
     pub(crate) fn connect(address: SocketAddr, access: Option<&Access>) -> io::Result<Self> {
         let login = access.map(|access| (access.user(), access.text("password")));
         let login = login.as_ref().map(|(user, password)| (user.as_str(), password.as_str()));
         Self::log_in(address, access, login)
     }
 
-    /// As somebody else.
+    /// Connects with an explicit user name and password.
     pub(crate) fn log_in(
         address: SocketAddr,
         access: Option<&Access>,
@@ -44,7 +44,8 @@ impl Cql {
         }
         const AUTHENTICATE: u8 = 3;
         if cql.call(1, &startup)?.0 == AUTHENTICATE {
-            let (user, password) = login.ok_or_else(|| io::Error::other("it wants a password"))?;
+            let (user, password) =
+                login.ok_or_else(|| io::Error::other("the server requires a password"))?;
             let proof = format!("\0{user}\0{password}");
             let mut body = i32::try_from(proof.len()).expect("short").to_be_bytes().to_vec();
             body.extend_from_slice(proof.as_bytes());
@@ -61,10 +62,10 @@ impl Cql {
         Ok(self.call(7, &body)?.1)
     }
 
-    /// The only column of the only row.
+    /// Returns the value of a result with one row and one column.
     pub(crate) fn text(&mut self, query: &str) -> io::Result<String> {
         let result = self.query(query, Self::ONE)?;
-        // It stands at the end, after its length.
+        // The value is at the end of the result, preceded by its length.
         let found = (0..result.len().saturating_sub(4)).rev().find_map(|at| {
             let length = u32::from_be_bytes(*result.get(at..)?.first_chunk()?) as usize;
             (length > 0 && length == result.len() - at - 4)
@@ -73,7 +74,7 @@ impl Cql {
         found.ok_or_else(|| io::Error::other("no row"))
     }
 
-    /// The kind of the answer, and the answer.
+    /// Sends a request, and returns the opcode and body of the response.
     fn call(&mut self, opcode: u8, body: &[u8]) -> io::Result<(u8, Vec<u8>)> {
         const ERROR: u8 = 0;
         let length = u32::try_from(body.len()).expect("short").to_be_bytes();

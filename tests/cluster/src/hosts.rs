@@ -1,17 +1,18 @@
 //! The hosts of each region, and the networks between them.
 //!
-//! With root and `ip`, each region is a network namespace of its own on one bridge, and the way
-//! from one to another can be cut: silently, as in the world, and for the mesh and the store apart.
-//! Otherwise all regions share the loopback interface, each with addresses of its own, and nothing
-//! can be cut.
+//! With root privileges and `ip`, each region is a network namespace on a shared bridge. The route
+//! between two regions can then be cut, separately for the mesh and the store. Packets are dropped
+//! silently, as in a real partition. Without privileges, all regions use distinct addresses on the
+//! loopback interface, and no route can be cut.
 //!
 //! ```text
-//! 198.18.(16 slot + region).1 ..     nodes of the region
-//! 198.18.(16 slot + region).129      its server of the store
-//! 198.18.(16 slot).1                 the tests
-//! 198.18.(16 slot).9                 nobody: where packets of a cut way are sent to
+//! 198.18.(16 slot + region).1 ..     the region's nodes
+//! 198.18.(16 slot + region).129      the region's store server
+//! 198.18.(16 slot).1                 the test process
+//! 198.18.(16 slot).9                 black hole for packets on a cut route
 //! ```
-//! The block is the one for benchmarks of networks (RFC 2544), which no network of people uses.
+//! This address block is reserved for network benchmarks (RFC 2544), so it does not conflict with
+//! real networks.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::process::{Command, Stdio};
@@ -19,40 +20,40 @@ use std::sync::Arc;
 
 use crate::reaper::Reaper;
 
-/// Several tests at a time have their own.
+/// Number of address ranges. Each concurrent test process uses its own.
 const SLOTS: u8 = 16;
-/// Regions of a slot.
+/// Maximum number of regions per slot.
 const REGIONS_MAX: usize = 14;
-/// No card has it.
-const NOBODY: &str = "02:00:5e:00:00:09";
+/// A MAC address that no interface has.
+const BLACK_HOLE_MAC: &str = "02:00:5e:00:00:09";
 
 /// A network between two regions that can be cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Network {
-    /// Between nodes.
+    /// Traffic between Hearth nodes.
     Mesh,
-    /// Between a node or a server of the store and the other region's server.
+    /// Traffic from a node or store server to the other region's store server.
     Store,
 }
 
-/// The hosts of some regions, counted from 1.
+/// The hosts of a set of regions, which are numbered from 1.
 #[derive(Debug)]
 pub struct Hosts {
     regions: usize,
     slot: u8,
     apart: bool,
-    /// Holds the namespaces.
+    /// Deletes the namespaces when dropped.
     reaper: Arc<Reaper>,
 }
 
 impl Hosts {
-    /// Namespaces where that is possible, else loopback.
+    /// Creates network namespaces if possible, and falls back to loopback addresses.
     #[must_use]
     pub fn take(regions: usize, reaper: &Arc<Reaper>) -> Self {
         assert!((1..=REGIONS_MAX).contains(&regions), "1 to {REGIONS_MAX} regions");
         let reaper = Arc::clone(reaper);
         for slot in 0..SLOTS {
-            // The program that makes the bridge has the slot.
+            // The process that succeeds in creating the bridge owns the slot.
             if try_ip(&format!("link add hearth{slot} type bridge")) {
                 let hosts = Self { regions, slot, apart: true, reaper };
                 hosts.build();
@@ -63,42 +64,43 @@ impl Hosts {
         Self { regions, slot, apart: false, reaper }
     }
 
-    /// The number of regions.
+    /// Returns the number of regions.
     #[must_use]
     pub fn regions(&self) -> usize {
         self.regions
     }
 
-    /// Whether each region has a network of its own.
+    /// Returns whether each region has its own network namespace.
     #[must_use]
     pub fn has_namespaces(&self) -> bool {
         self.apart
     }
 
-    /// Whether ways can be cut. If not, says so.
+    /// Returns whether routes can be cut. Reports a skipped test if not.
     #[must_use]
-    pub fn are_apart(&self) -> bool {
+    pub fn can_partition(&self) -> bool {
         if !self.apart {
-            crate::skip("networks cannot be cut here: that takes root and `ip` (iproute2)");
+            crate::skip("network partitions require root and `ip` (iproute2)");
         }
         self.apart
     }
 
-    /// The address of the n-th node of a region, from 1.
+    /// Returns the address of a region's n-th node, starting at 1.
     #[must_use]
     pub fn node(&self, region: usize, n: u8) -> IpAddr {
         assert!((1..128).contains(&n), "1 to 127 nodes");
         self.address(region, n)
     }
 
-    /// The address of the region's store server.
+    /// Returns the address of the region's store server.
     #[must_use]
     pub fn store(&self, region: usize) -> IpAddr {
         self.address(region, 129)
     }
 
     fn address(&self, region: usize, last: u8) -> IpAddr {
-        let third = self.slot * 16 + u8::try_from(region).expect("few regions");
+        let third =
+            self.slot * 16 + u8::try_from(region).expect("the region number fits in a byte");
         IpAddr::V4(if self.apart {
             Ipv4Addr::new(198, 18, third, last)
         } else {
@@ -106,7 +108,8 @@ impl Hosts {
         })
     }
 
-    /// A program to be run in the region. Its id will be that of the program.
+    /// Returns a command that runs `program` in the region. The child's process id is that of the
+    /// program itself.
     #[must_use]
     pub fn command(&self, region: usize, program: impl AsRef<std::ffi::OsStr>) -> Command {
         if !self.apart {
@@ -117,27 +120,27 @@ impl Hosts {
         command
     }
 
-    /// Nothing passes between the two any more, and nobody is told.
+    /// Silently drops all traffic between the two regions on `network`.
     pub fn cut(&self, a: usize, b: usize, network: Network) {
         let way = format!("via 198.18.{}.9", self.slot * 16);
-        self.lead(a, b, network, &way);
-        self.lead(b, a, network, &way);
+        self.set_route(a, b, network, &way);
+        self.set_route(b, a, network, &way);
     }
 
-    /// Everything passes again.
+    /// Restores traffic between the two regions on `network`.
     pub fn heal(&self, a: usize, b: usize, network: Network) {
-        self.lead(a, b, network, "");
-        self.lead(b, a, network, "");
+        self.set_route(a, b, network, "");
+        self.set_route(b, a, network, "");
     }
 
-    fn lead(&self, from: usize, to: usize, network: Network, way: &str) {
-        assert!(self.apart, "only namespaces can be cut");
-        // The source says which network an answer belongs to.
+    fn set_route(&self, from: usize, to: usize, network: Network, way: &str) {
+        assert!(self.apart, "cutting a route requires network namespaces");
+        // The source address determines which network the replies use.
         let (first, source) = match network {
             Network::Mesh => (0, self.address(from, 1)),
             Network::Store => (128, self.store(from)),
         };
-        let target = self.slot * 16 + u8::try_from(to).expect("few regions");
+        let target = self.slot * 16 + u8::try_from(to).expect("the region number fits in a byte");
         let namespace = self.namespace(from);
         ip(&format!(
             "-n {namespace} route replace 198.18.{target}.{first}/25 {way} dev eth0 src {source}"
@@ -160,7 +163,7 @@ impl Hosts {
             ip(&format!("netns add {name}"));
             self.reaper.namespace(&name);
             ip(&format!("link add {name} type veth peer name eth0 netns {name}"));
-            // A namespace lingers until the last of its processes is gone, and its link with it.
+            // A namespace and its link persist until the last process in it exits.
             self.reaper.link(&name);
             ip(&format!("link set {name} master {bridge} up"));
             for n in 1..8 {
@@ -170,13 +173,13 @@ impl Hosts {
             ip(&format!("-n {name} link set lo up"));
             ip(&format!("-n {name} link set eth0 up"));
             ip(&format!(
-                "-n {name} neigh add 198.18.{network}.9 lladdr {NOBODY} nud permanent dev eth0"
+                "-n {name} neigh add 198.18.{network}.9 lladdr {BLACK_HOLE_MAC} nud permanent dev eth0"
             ));
         }
         for from in 1..=self.regions {
             for to in (1..=self.regions).filter(|&to| to != from) {
-                self.lead(from, to, Network::Mesh, "");
-                self.lead(from, to, Network::Store, "");
+                self.set_route(from, to, Network::Mesh, "");
+                self.set_route(from, to, Network::Store, "");
             }
         }
     }
@@ -192,9 +195,6 @@ fn try_ip(args: &str) -> bool {
 }
 
 fn ip(args: &str) {
-    let run = Command::new("ip")
-        .args(args.split_whitespace())
-        .output()
-        .expect("ip was there a moment ago");
+    let run = Command::new("ip").args(args.split_whitespace()).output().expect("failed to run ip");
     assert!(run.status.success(), "ip {args}: {}", String::from_utf8_lossy(&run.stderr));
 }

@@ -1,32 +1,30 @@
-//! Hosts that are apart from each other, and a real Cassandra cluster of three datacenters on them;
-//! and real Redis servers: for tests to which one process and one disk are not enough.
+//! Test infrastructure for tests that need more than one process and one disk: isolated hosts, a
+//! real Cassandra cluster of three datacenters on those hosts, and real Redis servers.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`hosts`] | where the processes of each region run, and the networks between them, which can be cut |
-//! | [`cassandra`] | a datacenter in each region |
-//! | [`access`] | the password and the certificates that it demands |
-//! | [`maven`] | fetches the jars of a server |
+//! | [`hosts`] | the hosts of each region, and the networks between them, which can be partitioned |
+//! | [`cassandra`] | one datacenter per region |
+//! | [`access`] | the password and certificates that the servers require |
+//! | [`maven`] | fetches a server's jars |
 //! | [`redis`] | Redis servers on loopback |
-//! | `cql` | asks a server whether it is there |
-//! | [`reaper`] | sees to it that nothing outlives the tests |
+//! | `cql` | readiness checks for Cassandra |
+//! | [`reaper`] | cleans up when the test process exits |
 //!
-//! `cargo run -p hearth-test-cluster` starts the same cluster by hand and keeps it until Ctrl-C.
+//! `cargo run -p hearth-test-cluster` starts the same cluster for manual use, until Ctrl-C.
 //!
-//! Only processes that were started here are ever signalled, by their ids.
+//! This crate only sends signals to processes that it started, and addresses them by process id.
 
-#![allow(clippy::missing_panics_doc, reason = "this crate is tests through and through")]
-#![allow(
-    clippy::disallowed_types,
-    reason = "the processes are real, and so are the sockets to them"
-)]
+#![allow(clippy::missing_panics_doc, reason = "this crate contains only test code")]
+#![allow(clippy::disallowed_types, reason = "this crate uses real sockets to reach real processes")]
 #![allow(clippy::disallowed_methods, reason = "nothing here runs on an async worker")]
 
 use std::collections::BTreeSet;
 use std::env;
 use std::fs::File;
 use std::io::Write as _;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 pub mod access;
 pub mod cassandra;
@@ -42,16 +40,15 @@ pub use hosts::{Hosts, Network};
 pub use reaper::Reaper;
 pub use redis::Redis;
 
-/// Says, once, why something is not tested here. In CI, where nothing may be skipped, it fails
-/// instead.
+/// Reports, once per reason, why a test is skipped on this machine. In CI, skipping is an error.
 ///
 /// # Panics
-/// With `HEARTH_CI` set.
+/// Panics if `HEARTH_CI` is set.
 pub fn skip(why: &str) {
-    static TOLD: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    static REPORTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     assert!(env::var_os("HEARTH_CI").is_none(), "nothing may be skipped in CI: {why}");
-    if TOLD.lock().unwrap_or_else(PoisonError::into_inner).insert(why.to_owned()) {
-        // Not `eprintln!`, which the test harness swallows when the test passes.
+    if REPORTED.lock().insert(why.to_owned()) {
+        // Avoid `eprintln!`, because the test harness discards its output when the test passes.
         _ = writeln!(std::io::stderr(), "SKIPPED: {why}");
         // nextest hides stderr too, so the test scripts collect the reasons in a file.
         if let Some(log) = env::var_os("HEARTH_SKIP_LOG") {

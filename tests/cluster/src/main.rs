@@ -1,4 +1,4 @@
-//! A cluster of three datacenters for people and their tests, until Ctrl-C.
+//! Runs a Cassandra cluster of three datacenters for manual testing, until Ctrl-C.
 
 use std::io::Read as _;
 use std::sync::Arc;
@@ -6,15 +6,15 @@ use std::sync::Arc;
 use clap::Parser;
 use hearth_test_cluster::{Cluster, Hosts, Reaper};
 
-/// Starts three Cassandra datacenters on this machine, or looks at three that run, and says how
-/// tests use them
+/// Start three Cassandra datacenters on this machine, or check three existing ones, and print how
+/// to run tests on them
 #[derive(Debug, Parser)]
 #[command(
     after_help = "Examples:\n  cargo run -p hearth-test-cluster\n  cargo run -p hearth-test-cluster -- --cql \
                         10.0.0.1,10.0.1.1,10.0.2.1"
 )]
 struct Options {
-    /// Start nothing: these run, one of each datacenter
+    /// Use these existing hosts, one per datacenter, instead of starting a cluster
     #[arg(long, value_name = "HOST,HOST,HOST")]
     cql: Option<String>,
 }
@@ -38,13 +38,13 @@ fn main() {
         format!("HEARTH_CQL_ACCESS={} ", access.folder().display())
     });
     println!(
-        "tests on it: HEARTH_CQL={} {}cargo test --workspace --test deployed",
+        "to run tests: HEARTH_CQL={} {}cargo test --workspace --test deployed",
         all.join(","),
         access.unwrap_or_default()
     );
     if options.cql.is_none() {
-        println!("Ctrl-C, or the end of the input, ends it");
-        // The reaper does not hear Ctrl-C; it notices that we are gone.
+        println!("press Ctrl-C or close stdin to stop the cluster");
+        // The reaper ignores Ctrl-C, and cleans up when this process exits.
         _ = std::io::stdin().read(&mut [0; 1]);
     }
 }

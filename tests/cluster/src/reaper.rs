@@ -1,13 +1,15 @@
-//! Ends what the tests started when they end, and also when they are killed: a shell holds a pipe
-//! from them, is told of every process, network and folder, and clears them away when the pipe
-//! closes.
+//! Cleans up after the test process, even if it is killed.
+//!
+//! A shell process reads the processes, network devices and directories to clean up from a pipe,
+//! and removes them when the pipe closes.
 
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 
-/// Each line is an order; the end of the input is the last one.
+use parking_lot::Mutex;
+
+/// Reads one command per line, and cleans up at the end of the input.
 const SCRIPT: &str = r#"
 trap '' INT TERM HUP
 pids=' ' spaces='' links='' folders=''
@@ -28,7 +30,7 @@ sleep 0.2
 printf %s "$folders" | while read -r folder; do rm -rf "$folder"; done
 "#;
 
-/// The shell. Dropped, it does its work, and the drop waits for it.
+/// Handle to the cleanup shell. Dropping it runs the cleanup and waits for it to finish.
 #[derive(Debug)]
 pub struct Reaper(Mutex<Child>);
 
@@ -39,7 +41,7 @@ impl Default for Reaper {
 }
 
 impl Reaper {
-    /// With nothing to clear away yet.
+    /// Starts a reaper with nothing registered.
     #[must_use]
     pub fn start() -> Self {
         let shell = Command::new("sh")
@@ -51,41 +53,41 @@ impl Reaper {
         Self(Mutex::new(shell.expect("sh runs")))
     }
 
-    /// To be killed.
+    /// Registers a process to kill.
     pub fn process(&self, pid: u32) {
         self.order("process", pid);
     }
 
-    /// Not any more: it has ended and was waited for, so its id may soon belong to another.
+    /// Unregisters a process that has exited and been waited for, because its id may be reused.
     pub fn gone(&self, pid: u32) {
         self.order("gone", pid);
     }
 
-    /// A network namespace to be deleted.
+    /// Registers a network namespace to delete.
     pub fn namespace(&self, name: &str) {
         self.order("namespace", name);
     }
 
-    /// A network link to be deleted.
+    /// Registers a network link to delete.
     pub fn link(&self, name: &str) {
         self.order("link", name);
     }
 
-    /// A folder to be deleted.
+    /// Registers a directory to delete.
     pub fn folder(&self, path: &Path) {
         self.order("folder", path.display());
     }
 
     fn order(&self, order: &str, name: impl std::fmt::Display) {
-        let mut shell = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let pipe = shell.stdin.as_mut().expect("it is piped until the drop");
-        writeln!(pipe, "{order} {name}").expect("the reaper reads until its end");
+        let mut shell = self.0.lock();
+        let pipe = shell.stdin.as_mut().expect("stdin stays open until the reaper is dropped");
+        writeln!(pipe, "{order} {name}").expect("the reaper reads until its pipe is closed");
     }
 }
 
 impl Drop for Reaper {
     fn drop(&mut self) {
-        let shell = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let shell = self.0.get_mut();
         drop(shell.stdin.take());
         _ = shell.wait();
     }
@@ -102,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_was_told_of_ends_with_it_and_what_is_gone_is_left_alone() {
+    fn dropping_the_reaper_removes_registered_resources_and_spares_unregistered_processes() {
         let folder = std::env::temp_dir().join(format!("hearth-reaper-{}", std::process::id()));
         std::fs::create_dir_all(folder.join("deep")).expect("a folder");
         let (mut first, mut spared, mut last) = (sleeper(), sleeper(), sleeper());
@@ -114,12 +116,15 @@ mod tests {
         reaper.gone(spared.id());
         drop(reaper);
         for child in [&mut first, &mut last] {
-            assert!(!child.wait().expect("its end").success());
+            assert!(!child.wait().expect("failed to wait for the process").success());
         }
         assert!(!folder.exists());
         std::thread::sleep(Duration::from_millis(50));
-        assert!(spared.try_wait().expect("its state").is_none(), "it was said to be gone");
-        spared.kill().expect("a signal");
-        spared.wait().expect("its end");
+        assert!(
+            spared.try_wait().expect("failed to query the process status").is_none(),
+            "an unregistered process must not be killed"
+        );
+        spared.kill().expect("failed to kill the process");
+        spared.wait().expect("failed to wait for the process");
     }
 }

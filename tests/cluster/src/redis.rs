@@ -1,5 +1,5 @@
-//! Real Redis servers on loopback: one, or a cluster of three. They keep nothing on disk, so that a
-//! restart wipes them.
+//! Real Redis servers on loopback, either standalone or as a cluster of three. Persistence is
+//! disabled, so a restart wipes them.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use crate::{Access, Reaper, skip};
 
-/// A server that does not answer by then is broken.
+/// Maximum time for a server to start responding.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
-/// The name by which the test certificates know loopback.
+/// The loopback address for which the test certificates are issued.
 const LOOPBACK: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
-/// A server. Dropped, it ends.
+/// A Redis server that is killed when dropped.
 #[derive(Debug)]
 pub struct Redis {
     port: u16,
@@ -25,7 +25,8 @@ pub struct Redis {
     reaper: Reaper,
 }
 
-/// Whether there is a server to start. If not, says how to get one.
+/// Returns whether `redis-server` is installed. Reports a skipped test with installation
+/// instructions if not.
 fn is_installed() -> bool {
     let version = Command::new("redis-server").arg("--version").output();
     let is_installed = version.is_ok_and(|output| output.status.success());
@@ -36,19 +37,19 @@ fn is_installed() -> bool {
 }
 
 impl Redis {
-    /// One that lets anybody in. None: there is no program to start.
+    /// Starts a server without authentication. Returns `None` if Redis is not installed.
     #[must_use]
     pub fn start() -> Option<Self> {
         is_installed().then(|| Self::run(false, false))
     }
 
-    /// One that demands TLS with a certificate, a user and a password: those of [`Redis::access`].
+    /// Starts a server that requires mutual TLS, a user name and a password. See [`Redis::access`].
     #[must_use]
     pub fn start_locked() -> Option<Self> {
         is_installed().then(|| Self::run(false, true))
     }
 
-    /// Three that share the slots of a cluster.
+    /// Starts three servers that form a cluster.
     #[must_use]
     pub fn start_cluster() -> Option<[Self; 3]> {
         if !is_installed() {
@@ -64,7 +65,7 @@ impl Redis {
             .expect("redis-cli comes with the server");
         assert!(created.status.success(), "{}", String::from_utf8_lossy(&created.stdout));
         for server in &servers {
-            server.until("the cluster is whole", |server| {
+            server.until("the cluster state is ok", |server| {
                 server.cli(&["cluster", "info"]).contains("cluster_state:ok")
             });
         }
@@ -81,7 +82,7 @@ impl Redis {
         reaper.folder(&folder);
         let access = is_locked.then(|| Access::make(&folder.join("access"), &[LOOPBACK.into()]));
         if let Some(access) = &access {
-            // One word: it stands in a list of rules.
+            // The password must be a single word, because it is part of an ACL rule.
             access.write("password", "another-than-the-default");
         }
         let port = free_port(is_cluster);
@@ -90,28 +91,28 @@ impl Redis {
         server
     }
 
-    /// `host:port`.
+    /// Returns the address as `host:port`.
     #[must_use]
     pub fn address(&self) -> String {
         format!("{LOOPBACK}:{}", self.port)
     }
 
-    /// What a locked server asks for.
+    /// Returns the credentials of a server started with [`Redis::start_locked`].
     #[must_use]
     pub fn access(&self) -> &Access {
-        self.access.as_ref().expect("it is locked")
+        self.access.as_ref().expect("the server requires credentials")
     }
 
-    /// Kills it with SIGKILL. What it held is lost.
+    /// Kills the server with SIGKILL. Its data is lost.
     pub fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
-            process.kill().expect("it is ours");
-            process.wait().expect("it is ours");
+            process.kill().expect("it is owned by this process");
+            process.wait().expect("it is owned by this process");
             self.reaper.gone(process.id());
         }
     }
 
-    /// Starts it, empty, where it was, and waits until it answers.
+    /// Restarts the server on the same port without any data, and waits until it responds.
     pub fn start_again(&mut self) {
         self.kill();
         let mut command = Command::new("redis-server");
@@ -127,7 +128,7 @@ impl Redis {
             let users = self.folder.join("users.acl");
             let (user, password) = (access.user(), access.text("password"));
             let rules = format!("user default off\nuser {user} on >{password} ~* &* +@all\n");
-            std::fs::write(&users, rules).expect("its folder can be written");
+            std::fs::write(&users, rules).expect("the server's directory is writable");
             command.arg("--aclfile").arg(users);
         } else {
             command.args(["--port", &port]);
@@ -139,10 +140,10 @@ impl Redis {
         let process = process.expect("redis-server runs");
         self.reaper.process(process.id());
         self.process = Some(process);
-        self.until("it answers", |server| server.cli(&["ping"]).trim() == "PONG");
+        self.until("it responds to PING", |server| server.cli(&["ping"]).trim() == "PONG");
     }
 
-    /// What `redis-cli` prints for a command.
+    /// Runs a command with `redis-cli` and returns its output.
     #[must_use]
     pub fn cli(&self, command: &[&str]) -> String {
         let mut cli = Command::new("redis-cli");
@@ -160,7 +161,10 @@ impl Redis {
     fn until(&self, what: &str, is_so: impl Fn(&Self) -> bool) {
         let begun = Instant::now();
         while !is_so(self) {
-            assert!(begun.elapsed() < START_TIMEOUT, "redis-server: waited in vain until {what}");
+            assert!(
+                begun.elapsed() < START_TIMEOUT,
+                "redis-server: timed out waiting until {what}"
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -172,12 +176,12 @@ impl Drop for Redis {
     }
 }
 
-/// A port that nobody had a moment ago; of a cluster's server also the one that it talks to the
-/// others by, 10,000 higher.
+/// Returns a port that is currently free. For a cluster node, the cluster bus port (10,000 higher)
+/// is free too.
 fn free_port(is_cluster: bool) -> u16 {
     loop {
-        let free = TcpListener::bind((LOOPBACK, 0)).expect("a port of loopback");
-        let port = free.local_addr().expect("it is bound").port();
+        let free = TcpListener::bind((LOOPBACK, 0)).expect("failed to bind a loopback port");
+        let port = free.local_addr().expect("the listener is bound").port();
         let bus = port.checked_add(10_000);
         let is_free = |bus| TcpListener::bind((LOOPBACK, bus)).is_ok();
         if !is_cluster || bus.is_some_and(is_free) {

@@ -1,9 +1,12 @@
-// The TypeScript SDK behind the drivers' protocol: the same code in Node, Deno, Bun and a page.
+// Adapts the TypeScript SDK to the driver protocol. The same code runs in Node, Deno, Bun and a
+// browser.
 
-/** Long enough that a loaded machine causes no reconnect which a scenario did not ask for. */
+/**
+ * Long enough that a loaded machine does not cause reconnects that the scenario does not expect.
+ */
 const TIMEOUT_MS = 30_000;
 
-/** Returns the function that takes one command. `report` gets what the SDK shows. */
+/** Returns a function that executes one command. `report` receives the SDK's events. */
 export function driver({ Client, WebSocket, storeOf, report }) {
   let client;
   let token;
@@ -12,7 +15,7 @@ export function driver({ Client, WebSocket, storeOf, report }) {
     for await (const event of client.events()) {
       const { type, entry } = event;
       if (type !== "outbox") report({ ...event, event: type });
-      // Entries of an earlier run have no promise to await.
+      // Entries restored from an earlier run have no promise to await.
       else if (entry.ack) report({ event: "acked", id: entry.id, payload: entry.ack });
     }
     report({ event: "closed" });

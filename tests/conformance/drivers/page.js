@@ -1,5 +1,5 @@
-// The driver for a page in Chromium, with the outbox in IndexedDB. The page has an origin of its
-// own, so every request to an edge passes CORS.
+// The driver for a page in Chromium, with the outbox in IndexedDB. The page has its own origin, so
+// every request to an edge is subject to CORS.
 
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -34,7 +34,7 @@ const browser = await chromium.launch({
   args: ["--disable-gpu", "--disable-quic"],
 });
 const page = await browser.newPage();
-// The runner ends a hang.
+// The runner enforces the timeout.
 page.setDefaultTimeout(0);
 page.on("pageerror", (error) => {
   throw error;

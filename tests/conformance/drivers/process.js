@@ -1,5 +1,5 @@
-// The driver for Node, Deno and Bun: `process.js FOLDER [SDK]`. It keeps outboxes in FOLDER.
-// SDK is a mutant's bundle.
+// The driver for Node, Deno and Bun: `process.js FOLDER [SDK]`. Outboxes are stored in FOLDER. SDK
+// is the path of a mutant's bundle.
 
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,7 +9,7 @@ import { driver } from "./commands.js";
 
 const [root, sdk = "@hearth/client"] = process.argv.slice(2);
 
-/** One file an entry. */
+/** Stores each outbox entry in its own file. */
 function storeOf(user) {
   const path = (id = "") => join(root, user, id);
   mkdirSync(path(), { recursive: true });
@@ -26,5 +26,5 @@ const { WebSocket } = globalThis.WebSocket ? globalThis : await import("ws");
 const run = driver({ Client, WebSocket, storeOf, report });
 report({ event: "started" });
 for await (const line of createInterface({ input: process.stdin })) await run(JSON.parse(line));
-// As in a crash, the client is not closed.
+// Exit without closing the client, to simulate a crash.
 process.exit();

@@ -1,9 +1,9 @@
-//! The Rust SDK behind the drivers' protocol: `conformance-driver FOLDER`.
+//! Adapts the Rust SDK to the driver protocol: `conformance-driver FOLDER`.
 //!
-//! This SDK has no store. As a program would, the driver journals its sends in FOLDER and queues
-//! them again under the same ids after a restart.
+//! This SDK has no persistent outbox. As an application would, the driver journals its sends in
+//! FOLDER and queues them again with the same ids after a restart.
 
-#![allow(clippy::unwrap_used, reason = "a driver that cannot go on fails the scenario")]
+#![allow(clippy::unwrap_used, reason = "a driver error should fail the scenario")]
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use wire::client::MessageContent;
 use wire::{ClientMsgId, ConversationId, DeviceId, UserId};
 
-/// Long enough that a loaded machine causes no reconnect which a scenario did not ask for.
+/// Long enough that a loaded machine does not cause reconnects that the scenario does not expect.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::main(flavor = "current_thread")]
@@ -48,7 +48,7 @@ async fn main() {
             _ => call(client.as_ref().unwrap(), &command).await,
         }
     }
-    // As in a crash, the client is not closed.
+    // Exit without closing the client, to simulate a crash.
     std::process::exit(0);
 }
 

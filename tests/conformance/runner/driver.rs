@@ -1,4 +1,4 @@
-//! A driver's process: commands go in and events come out, one JSON object a line.
+//! Manages a driver process, which reads commands and writes events as one JSON object per line.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -20,12 +20,12 @@ pub(crate) enum Runtime {
     Page {
         chromium: PathBuf,
     },
-    /// Runs in Node.
+    /// A mutated TypeScript SDK, which runs in Node.
     Mutant(Mutant),
 }
 
 impl Runtime {
-    /// Deno, Bun and a page in Chromium, each of which is skipped if it is not installed.
+    /// Returns Deno, Bun and Chromium, skipping those that are not installed.
     pub(crate) fn others() -> Vec<Self> {
         let find = |program: &str| {
             let path = on_path(program);
@@ -80,7 +80,7 @@ impl Runtime {
     }
 }
 
-/// It serves one client at a time, and lives through all scenarios.
+/// A driver process. It runs one client at a time, and is reused for all scenarios.
 pub(crate) struct Driver {
     pub(crate) runtime: Runtime,
     pub(crate) trace: Trace,
@@ -97,9 +97,10 @@ impl Driver {
     }
 
     pub(crate) async fn tell(&mut self, command: &Value) {
-        let stdin = self.process.stdin.as_mut().expect("it is piped");
+        let stdin = self.process.stdin.as_mut().expect("the stream is piped");
         let written = stdin.write_all(format!("{command}\n").as_bytes()).await;
-        written.unwrap_or_else(|error| panic!("the driver {} ended: {error}", self.runtime.name()));
+        written
+            .unwrap_or_else(|error| panic!("the driver {} exited: {error}", self.runtime.name()));
     }
 
     pub(crate) async fn reload(&mut self) {
@@ -117,7 +118,7 @@ impl Driver {
         self.until("closed").await;
     }
 
-    /// A driver exits when its input ends.
+    /// Closes the driver's stdin, which makes it exit, and waits for it.
     pub(crate) async fn stop(&mut self) {
         drop(self.process.stdin.take());
         let ended = tokio::time::timeout(HANG_TIMEOUT, self.process.wait()).await;
@@ -132,8 +133,8 @@ impl Driver {
 
 fn spawn(command: &mut Command, trace: Trace) -> Child {
     let mut process = command.spawn().expect("the driver starts");
-    let mut lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
-    // Ends with the process.
+    let mut lines = BufReader::new(process.stdout.take().expect("the stream is piped")).lines();
+    // The task ends when the process exits.
     tokio::spawn(async move {
         while let Ok(Some(line)) = lines.next_line().await {
             trace.push(serde_json::from_str(&line).unwrap_or_else(|_| json!({"garbage": line})));

@@ -1,5 +1,5 @@
-//! One scenario with one driver. The client goes through the proxy. Its peer speaks bare HTTP to
-//! the mesh, so no SDK vouches for itself.
+//! Runs one scenario with one driver. The client connects through the fault proxy. Its peer uses
+//! raw HTTP, so that no SDK is used to verify itself.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::trace::fits;
 use crate::{Verdict, must};
 
 const TOKEN_TTL_S: u64 = 3_600;
-/// Repeated requests that are under way at once.
+/// Maximum number of concurrent requests when a step repeats a request.
 const REQUESTS_MAX: usize = 48;
 
 pub(crate) struct Lane<'a> {
@@ -153,7 +153,11 @@ impl<'a> Lane<'a> {
 
     fn count(&self, wanted: usize, pattern: &Value) -> Verdict {
         let found = self.driver.trace.find(pattern).len();
-        if found == wanted { Ok(()) } else { Err(format!("{found} of {pattern}, not {wanted}")) }
+        if found == wanted {
+            Ok(())
+        } else {
+            Err(format!("found {found} records matching {pattern}, expected {wanted}"))
+        }
     }
 
     async fn shown(&self, wanted: &[Value]) -> Verdict {
@@ -161,7 +165,7 @@ impl<'a> Lane<'a> {
         self.driver.trace.expect(wanted.len(), &change).await?;
         let shown = self.driver.trace.find(&change);
         match shown.iter().zip(wanted).find(|(shown, wanted)| !fits(shown, wanted)) {
-            Some((shown, wanted)) => Err(format!("{shown} stands in the place of {wanted}")),
+            Some((shown, wanted)) => Err(format!("got {shown}, expected {wanted}")),
             None => self.count(wanted.len(), &change),
         }
     }
@@ -182,7 +186,7 @@ impl<'a> Lane<'a> {
 }
 
 impl Peer {
-    /// Asks again while the mesh says to come back later.
+    /// Sends a request, and retries while the response is 429 or 503.
     async fn request(&self, method: &str, path: &str, body: &str) -> Value {
         let answer = eventually(path, || async {
             let answer =

@@ -1,4 +1,4 @@
-//! What was sent in a lane, and the verdict of `checker` on what came of it.
+//! Records the messages sent in a lane, and verifies the outcome with `checker`.
 
 use checker::{Checker, Observed};
 use serde::Deserialize as _;
@@ -8,13 +8,13 @@ use wire::{ClientMsgId, ConversationId, Durability, Epoch, UserId};
 use crate::Verdict;
 use crate::trace::Trace;
 
-/// A message of the client or of the peer.
+/// A message sent by the client or its peer.
 pub(crate) struct Sent {
     pub(crate) conversation: ConversationId,
     pub(crate) sender: UserId,
     pub(crate) id: String,
     pub(crate) body: String,
-    /// The peer's. Those of the client stand in the trace.
+    /// The ack of a message sent by the peer. The client's acks are in the trace.
     pub(crate) ack: Option<Value>,
 }
 
@@ -30,7 +30,7 @@ impl Ledger {
         format!("m{}", self.0.len() + 1)
     }
 
-    /// Waits for the outcome of every send of the client. Each must be an ack.
+    /// Waits for the outcome of each of the client's sends, and fails unless it is an ack.
     pub(crate) async fn until_acked(&self, trace: &Trace) -> Verdict {
         for Sent { id, .. } in self.0.iter().filter(|sent| sent.ack.is_none()) {
             let outcome = json!({"event": ["acked", "failed"], "id": id});
@@ -42,7 +42,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Compares sends, acks, the mesh's history and what the client has shown.
+    /// Checks that sends, acks, the stored history and the client's events are consistent.
     pub(crate) fn check(
         &self,
         conversation: ConversationId,

@@ -1,10 +1,10 @@
-//! One set of scenarios for every SDK, on a real mesh. See `tests/conformance/README.md`.
+//! Runs the same scenarios against every SDK, on a real mesh. See `tests/conformance/README.md`.
 //!
-//! A [`scenario`] is played step by step, in one [`lane`] for each [`driver`] at the same time. A
-//! lane has users, conversations and a fault [`proxy`] of its own. Driver and proxy write to the
-//! lane's [`trace`], and the [`ledger`] hands that to the project's checker.
+//! A [`scenario`] runs step by step, concurrently in one [`lane`] per [`driver`]. Each lane has its
+//! own users, conversations and fault [`proxy`]. The driver and the proxy write to the lane's
+//! [`trace`], which the [`ledger`] passes to the consistency checker.
 
-#![allow(clippy::unwrap_used, reason = "this crate is tests through and through")]
+#![allow(clippy::unwrap_used, reason = "this crate contains only test code")]
 
 mod driver;
 mod lane;
@@ -25,13 +25,13 @@ use crate::driver::{Driver, Runtime};
 use crate::lane::Lane;
 use crate::scenario::{Mutant, Scenario, Step};
 
-/// The error says what an SDK did wrong. The runner's own failures panic.
+/// An error describes a conformance failure of an SDK. Failures of the runner itself panic.
 type Verdict = Result<(), String>;
 
-/// How often a scenario starts when its premise does not hold.
+/// Maximum number of attempts for a scenario whose premise does not hold.
 const ATTEMPTS_MAX: u32 = 3;
 
-/// For the scenario about rate limits.
+/// A tenant with low limits, for the rate limit scenario.
 const TIGHT_TENANT: &str = r#"
 [[tenant]]
 name = "tight"
@@ -41,7 +41,8 @@ sends_per_second = 1
 sends_burst = 1
 "#;
 
-/// No session ends because a loaded machine keeps its line blocked for long.
+/// Generous timeouts, so that no session is closed when a loaded machine keeps its connection
+/// stalled for long.
 const LIMITS: &str = "[edge]\nstall_seconds = 120\nheartbeat_seconds = 60\n";
 
 fn folder() -> PathBuf {
@@ -59,7 +60,7 @@ async fn the_typescript_sdk_passes_every_scenario_in_deno_bun_and_chromium() {
     play_all(Runtime::others()).await;
 }
 
-/// Plays every scenario against `runtimes` and against the mutants that it must catch.
+/// Runs every scenario against `runtimes`, and against the mutants that it must catch.
 async fn play_all(runtimes: Vec<Runtime>) {
     if !has_node() {
         return;
@@ -91,7 +92,7 @@ async fn play_all(runtimes: Vec<Runtime>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_examples_of_the_readme_run() {
+async fn the_examples_in_the_readme_run_successfully() {
     if !has_node() {
         return;
     }
@@ -103,7 +104,7 @@ async fn the_examples_of_the_readme_run() {
     node.args(["--input-type=module", "--eval", &program]).current_dir(folder());
     node.env("EDGE", mesh.edge(&mesh.regions()[0])).env("TOKEN", mesh.token("alice"));
     let promised: Vec<_> = program.lines().filter_map(|line| line.split("// > ").nth(1)).collect();
-    assert!(!promised.is_empty(), "the examples say what they print");
+    assert!(!promised.is_empty(), "the examples must document their output");
     assert_eq!(must(&mut node).await.lines().collect::<Vec<_>>(), promised);
 }
 
@@ -114,8 +115,8 @@ fn start_mesh(scratch: &Path) -> Mesh {
     Mesh::up_with(&["--world", world.to_str().unwrap(), "--limits", limits.to_str().unwrap()])
 }
 
-/// Panics when a real SDK fails, and when a mutant does not fail as foreseen. False when a premise
-/// did not hold.
+/// Runs one scenario. Returns false if a premise did not hold. Panics if a real SDK fails, or if a
+/// mutant does not fail as expected.
 async fn play(mesh: &Mesh, name: &str, scenario: &Scenario, mut lanes: Vec<Lane<'_>>) -> bool {
     for (number, step) in (1..).zip(&scenario.steps) {
         let step = match step {
@@ -129,7 +130,7 @@ async fn play(mesh: &Mesh, name: &str, scenario: &Scenario, mut lanes: Vec<Lane<
                 continue;
             }
             Step::Mesh { hearth } => {
-                order(mesh, hearth).await;
+                run_admin_command(mesh, hearth).await;
                 continue;
             }
         };
@@ -146,13 +147,14 @@ async fn play(mesh: &Mesh, name: &str, scenario: &Scenario, mut lanes: Vec<Lane<
     }
     for lane in lanes {
         let runtime = &lane.driver.runtime;
-        assert!(!matches!(runtime, Runtime::Mutant(_)), "{name} misses {}", runtime.name());
+        assert!(!matches!(runtime, Runtime::Mutant(_)), "{name} did not catch {}", runtime.name());
     }
     true
 }
 
-/// Runs a `hearth` command until the mesh takes it: a region that was just restored may refuse.
-async fn order(mesh: &Mesh, line: &str) {
+/// Retries a `hearth` command until it succeeds, because a region that was just restored may reject
+/// it.
+async fn run_admin_command(mesh: &Mesh, line: &str) {
     let args: Vec<_> = line.split(' ').collect();
     eventually(line, || async {
         let output = Command::from(mesh.command(&args)).output().await.unwrap();
@@ -162,10 +164,10 @@ async fn order(mesh: &Mesh, line: &str) {
     .await;
 }
 
-/// The output of a program that must succeed.
+/// Runs a program that must succeed, and returns its output.
 async fn must(command: &mut Command) -> String {
     let ended = tokio::time::timeout(HANG_TIMEOUT, command.kill_on_drop(true).output()).await;
-    let output = ended.expect("the program ends by itself").unwrap();
+    let output = ended.expect("timed out waiting for the program to exit").unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }

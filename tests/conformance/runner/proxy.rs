@@ -1,5 +1,6 @@
-//! The fault proxy between one client and every edge. It records frames, and harms those that a
-//! scenario names. It rewrites the edges' URLs in every answer, so no client slips past it.
+//! A fault-injecting proxy between one client and all edges. It records frames, and applies faults
+//! to those that a scenario selects. It rewrites the edge URLs in every response, so that the
+//! client cannot bypass it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -18,25 +19,26 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 
 use crate::trace::{Trace, fits};
 
-/// The wait that an injected refusal asks for.
+/// The retry delay in an injected `rate_limited` error.
 const RETRY_AFTER_MS: u64 = 200;
 
 type Stream = BufReader<net::Stream>;
 type Socket = WebSocketStream<Stream>;
 
-/// The state of the way between the client and all edges.
+/// The state of the network between the client and all edges.
 #[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Line {
     #[default]
     Whole,
-    /// Open sockets break, and new ones too.
+    /// Existing and new connections are closed.
     Cut,
-    /// Nothing is read from the edge.
+    /// The proxy stops reading from the edge.
     Slow,
 }
 
-/// What happens to the next records that fit a pattern. `{"request": "POST"}` fits requests.
+/// A fault to apply to the next records that match a pattern. `{"request": "POST"}` matches HTTP
+/// requests.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Fault {
@@ -51,15 +53,15 @@ pub(crate) struct Fault {
 enum Action {
     Drop,
     Duplicate,
-    /// The frame is lost, and the socket breaks.
+    /// Drops the frame and closes the connection.
     Cut,
-    /// The socket stays open at both ends and never carries anything again.
+    /// Keeps the connection open at both ends, but stops forwarding.
     HalfOpen,
-    /// The proxy answers `rate_limited` in the edge's place.
+    /// Responds with `rate_limited` instead of forwarding to the edge.
     Refuse,
 }
 
-/// Its sockets close when it is dropped.
+/// A running proxy. Dropping it closes its sockets.
 pub(crate) struct Proxy {
     shared: Arc<Shared>,
     _listeners: JoinSet<()>,
@@ -67,7 +69,7 @@ pub(crate) struct Proxy {
 
 struct Shared {
     trace: Trace,
-    /// By region: the edge's URL, and the proxy's.
+    /// The edge's URL and the proxy's URL, by region.
     urls: BTreeMap<String, (String, String)>,
     line: watch::Sender<Line>,
     faults: Mutex<Vec<Fault>>,
@@ -104,7 +106,7 @@ impl Proxy {
         &self.shared.urls[region].1
     }
 
-    /// A cut returns when every socket is closed.
+    /// Sets the network state. For [`Line::Cut`], waits until every connection is closed.
     pub(crate) async fn set(&self, line: Line) {
         self.shared.line.send_replace(line);
         if line == Line::Cut {
@@ -119,7 +121,8 @@ impl Proxy {
 
 impl Shared {
     async fn serve(self: Arc<Self>, mut client: Stream, edge: String) {
-        // A cut line takes the request first: Node 20's first `fetch` misses an earlier close.
+        // Read the request even if the line is cut, because Node 20's first `fetch` does not notice
+        // an earlier close.
         let Some(request) = read_http(&mut client).await else { return };
         let mut line = self.line.subscribe();
         tokio::select! {
@@ -129,7 +132,8 @@ impl Shared {
         }
     }
 
-    /// Serves one request, which may be an upgrade. None: one end has gone.
+    /// Serves one request, which may be a WebSocket upgrade. Returns `None` if either side
+    /// disconnects.
     async fn exchange(
         &self,
         mut client: Stream,
@@ -200,7 +204,7 @@ impl Shared {
         }
     }
 
-    /// Adds a record to the trace, and says which fault it meets.
+    /// Adds a record to the trace, and returns the fault that applies to it, if any.
     fn record(&self, mut record: Value) -> Option<Action> {
         let mut faults = self.faults.lock().unwrap();
         let fault = faults.iter_mut().find(|fault| fault.times > 0 && fits(&record, &fault.on));
@@ -218,7 +222,7 @@ impl Shared {
     }
 }
 
-/// The head without its empty line, and the body.
+/// Reads an HTTP message, and returns its head (without the final empty line) and body.
 async fn read_http(stream: &mut Stream) -> Option<(String, String)> {
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
@@ -230,7 +234,8 @@ async fn read_http(stream: &mut Stream) -> Option<(String, String)> {
     Some((head, String::from_utf8(body).ok()?))
 }
 
-/// Answers and closes. The body may have another length than the head says.
+/// Writes a response and closes the connection. Replaces the `content-length` in `head` with the
+/// length of `body`.
 async fn answer(mut client: Stream, head: &str, body: &str) -> Option<()> {
     let head: String =
         head.split_inclusive('\n').filter(|it| content_length(it).is_none()).collect();

@@ -10,20 +10,21 @@ use serde_json::{Value, json};
 use crate::folder;
 use crate::proxy::{Fault, Line};
 
-/// The conversation of steps that name none.
+/// The conversation used by steps that do not specify one.
 pub(crate) const MAIN: &str = "main";
-/// The region where the peer lives.
+/// The default region of the peer.
 pub(crate) const PEER_REGION: &str = "us-east";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Scenario {
-    /// What it shows, in a sentence.
+    /// A one-sentence description of the scenario.
     pub(crate) about: String,
     pub(crate) tenant: Option<String>,
-    /// Where the peer lives instead of [`PEER_REGION`].
+    /// The peer's region, if it is not [`PEER_REGION`].
     pub(crate) peer_at: Option<String>,
-    /// Groups of the user and the peer by name, each with more fields for `POST /v1/groups`.
+    /// The groups that the user and the peer share, by name. Each value has additional fields for
+    /// `POST /v1/groups`.
     #[serde(default = "one_group")]
     pub(crate) groups: BTreeMap<String, Value>,
     pub(crate) steps: Vec<Step>,
@@ -32,28 +33,29 @@ pub(crate) struct Scenario {
 #[derive(Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Step {
-    /// Arguments of `hearth`, such as `region kill eu-west`. It runs once for all lanes.
+    /// Runs `hearth` with these arguments, such as `region kill eu-west`, once for all lanes.
     Mesh {
         hearth: String,
     },
-    /// As `expect`, for what must happen within a lease of the mesh. A loaded machine may miss
-    /// that; then the scenario starts over.
+    /// Like `expect`, for something that must happen before a lease in the mesh expires. A loaded
+    /// machine may miss that deadline, in which case the scenario restarts.
     Premise {
         premise: (usize, Value),
     },
     Lane(LaneStep),
 }
 
-/// Patterns are those of [`crate::trace::fits`].
+/// A step that runs in each lane. See [`crate::trace::fits`] for the pattern syntax.
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum LaneStep {
-    /// Starts the client with the edges of these regions. It follows every group from its start.
+    /// Starts the client with the edges of these regions. The client follows every group from the
+    /// beginning.
     Connect {
         edges: Vec<String>,
         silence_ms: Option<u64>,
     },
-    /// The client's token source gives this token from now on.
+    /// Makes the client's token source return a new token with this lifetime.
     Token {
         ttl_s: u64,
     },
@@ -61,26 +63,27 @@ pub(crate) enum LaneStep {
     Send(Messages),
     /// The peer posts messages over HTTP.
     Post(Messages),
-    /// The peer makes a request. `{id}` stands for the main group, `{user}` for the client's user.
+    /// The peer sends an HTTP request. `{id}` is replaced with the main group, and `{user}` with
+    /// the client's user.
     Request {
         method: String,
         path: String,
         body: Option<Value>,
         times: Option<usize>,
     },
-    /// Any other command for the driver, about the main group.
+    /// Sends any other command to the driver, for the main group.
     Call(Value),
     Line(Line),
     Fault(Fault),
-    /// Ends the driver's process, or reloads its page, without a word to the client.
+    /// Restarts the driver's process, or reloads its page, without closing the client.
     Reload,
-    /// Waits until so many records of the trace fit.
+    /// Waits until at least this many trace records match the pattern.
     Expect(usize, Value),
-    /// Exactly so many records fit.
+    /// Asserts that exactly this many trace records match the pattern.
     Count(usize, Value),
-    /// The client has shown exactly these changes, in this order.
+    /// Asserts that the client has emitted exactly these changes, in this order.
     Shown(Vec<Value>),
-    /// Waits for all acks and for the last message, and asks the checker.
+    /// Waits for all acks and for the last message, then runs the consistency checker.
     Check,
 }
 
@@ -89,17 +92,18 @@ pub(crate) enum LaneStep {
 pub(crate) struct Messages {
     pub(crate) count: usize,
     pub(crate) group: Option<String>,
-    /// By default `m1`, `m2` and so on, counted over the whole scenario.
+    /// Defaults to `m1`, `m2` and so on, numbered across the whole scenario.
     pub(crate) id: Option<String>,
     pub(crate) body: Option<String>,
-    /// The body is repeated so often.
+    /// Number of times to repeat the body.
     pub(crate) repeat: Option<usize>,
-    /// The code with which the send must fail.
+    /// The error code with which the send must fail.
     pub(crate) fails: Option<String>,
 }
 
 impl Scenario {
-    /// In the order of their names. `HEARTH_SCENARIO` keeps those whose name contains it.
+    /// Loads the scenarios, sorted by name. If `HEARTH_SCENARIO` is set, keeps only those whose
+    /// name contains it.
     pub(crate) fn chosen() -> BTreeMap<String, Self> {
         let wanted = std::env::var("HEARTH_SCENARIO").unwrap_or_default();
         let files = std::fs::read_dir(folder().join("scenarios")).unwrap();
@@ -116,12 +120,14 @@ impl Scenario {
     }
 }
 
-/// The TypeScript SDK with one defect. `mutate.js` reads the other fields.
+/// The TypeScript SDK with one injected defect. The other fields in `mutants.json` are read by
+/// `mutate.js`.
 #[derive(Clone, Deserialize)]
 pub(crate) struct Mutant {
     pub(crate) name: String,
     caught_by: String,
-    /// Words of the verdict, so that a mutant which merely crashes does not count as caught.
+    /// Text that the failure must contain, so that a mutant that merely crashes does not count as
+    /// caught.
     pub(crate) finding: String,
 }
 

@@ -1,7 +1,7 @@
-//! What happened in one lane during one scenario, as JSON records.
+//! A log of JSON records for one scenario in one lane.
 //!
 //! The driver writes `{"event": …}`. The proxy writes `{"up": frame}`, `{"down": frame}`,
-//! `{"request": "POST"}` and `{"status": 421}`, with `"fault": true` where it did harm.
+//! `{"request": "POST"}` and `{"status": 421}`, and adds `"fault": true` where it injected a fault.
 
 use hearth_stories::HANG_TIMEOUT;
 use serde_json::Value;
@@ -9,12 +9,12 @@ use tokio::sync::watch;
 
 use crate::Verdict;
 
-/// More means that a client spins.
+/// Maximum number of records. Exceeding it indicates that a client is in a busy loop.
 const RECORDS_MAX: usize = 20_000;
-/// Records that a failure shows.
+/// Number of records to print on failure.
 const TAIL: usize = 40;
 
-/// Cheap to clone.
+/// A shared handle to the records, which is cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct Trace(watch::Sender<Vec<Value>>);
 
@@ -32,13 +32,14 @@ impl Trace {
         self.0.borrow().iter().filter(|record| fits(record, pattern)).cloned().collect()
     }
 
-    /// Waits until so many records fit.
+    /// Waits until at least `count` records match `pattern`.
     pub(crate) async fn expect(&self, count: usize, pattern: &Value) -> Verdict {
         let mut records = self.0.subscribe();
         let enough =
             records.wait_for(|all| all.iter().filter(|it| fits(it, pattern)).count() >= count);
         let came = tokio::time::timeout(HANG_TIMEOUT, enough).await;
-        came.map(drop).map_err(|_| format!("never came: {count} of {pattern}"))
+        came.map(drop)
+            .map_err(|_| format!("timed out waiting for {count} records matching {pattern}"))
     }
 
     pub(crate) fn tail(&self) -> String {
@@ -48,7 +49,8 @@ impl Trace {
     }
 }
 
-/// An object fits when the pattern's fields do. An array in a pattern lists alternatives.
+/// Returns whether `value` matches `pattern`. An object pattern matches if all of its fields match.
+/// An array pattern lists alternatives.
 pub(crate) fn fits(value: &Value, pattern: &Value) -> bool {
     match pattern {
         Value::Object(fields) => fields.iter().all(|(name, inner)| fits(&value[name], inner)),

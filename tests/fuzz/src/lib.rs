@@ -4,10 +4,10 @@
 //! round trip, accepted values respect the limits, and errors are short and have a stable code.
 //! `tests/fuzz/run` runs the targets under libFuzzer; `tests/harness.rs` replays their corpus.
 //!
-//! For every parser it holds that its memory is bounded by the length of what it reads
+//! Every target also checks that the parser's memory use is bounded by the input length
 //! ([`within_bounds`]).
 
-#![allow(clippy::missing_panics_doc, reason = "a panic is what a fuzzer is for")]
+#![allow(clippy::missing_panics_doc, reason = "fuzz targets report failures by panicking")]
 
 mod targets;
 
@@ -23,15 +23,16 @@ use targets::scenarios::fault;
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// A parser may take so much memory for each byte that it reads: a short JSON text becomes a string
-/// of 24 bytes in a list that doubles when it is full.
+/// Bytes of memory that a parser may use per byte of input. A very short JSON value can become a
+/// 24-byte string in a vector that doubles its capacity when full.
 const MEMORY_PER_BYTE: usize = 256;
-/// And so much whatever it reads: serde makes room for a list of announced length up to 1 MiB, and
-/// lists may stand in lists.
-const MEMORY_FREE: usize = 4 * 1024 * 1024;
+/// Bytes of memory that a parser may use regardless of the input length. serde preallocates up to 1
+/// MiB for a length-prefixed list, and lists can be nested.
+const MEMORY_BASE: usize = 4 * 1024 * 1024;
 
-/// What a refusal may say, bytes: it goes back to whoever sent the bytes, and into logs.
-pub const REFUSAL_BYTES: usize = 1_024;
+/// Maximum length of an error message in bytes. Error messages are returned to the sender and
+/// written to logs.
+pub const ERROR_BYTES_MAX: usize = 1_024;
 
 /// A parser under test.
 #[derive(Debug)]
@@ -42,13 +43,13 @@ pub struct Target {
 }
 
 impl Target {
-    /// The name of the target's module.
+    /// Returns the name of the target's module.
     #[must_use]
     pub fn name(&self) -> &'static str {
         self.path.rsplit("::").next().unwrap_or_default()
     }
 
-    /// The seed inputs, followed by those committed in `corpus/NAME.hex`.
+    /// Returns the seed inputs, followed by those committed in `corpus/NAME.hex`.
     #[must_use]
     pub fn corpus(&self) -> Vec<Vec<u8>> {
         let file =
@@ -66,17 +67,17 @@ fn to_bytes<S: AsRef<[u8]>>(seeds: impl IntoIterator<Item = S>) -> Vec<Vec<u8>> 
     seeds.into_iter().map(|seed| seed.as_ref().to_vec()).collect()
 }
 
-/// Runs a parser, and panics if it takes too much memory.
+/// Runs a parser, and panics if it uses too much memory.
 pub fn within_bounds(input: &[u8], parse: impl FnOnce(&[u8])) {
     MEMORY.reset_peak_usage();
     let before = MEMORY.current_usage();
     parse(input);
     let taken = MEMORY.peak_usage().saturating_sub(before);
-    let most = MEMORY_FREE + MEMORY_PER_BYTE * input.len();
+    let most = MEMORY_BASE + MEMORY_PER_BYTE * input.len();
     assert!(taken <= most, "{taken} bytes of memory for {} bytes of input", input.len());
 }
 
-/// The bytes of the samples in a file of `tests/golden`: the last word of each line.
+/// Decodes the samples in a `tests/golden` file. The last word of each line is a sample in hex.
 #[must_use]
 pub fn golden(file: &str) -> Vec<Vec<u8>> {
     let words = file.lines().filter_map(|line| line.split_whitespace().last());
@@ -85,12 +86,12 @@ pub fn golden(file: &str) -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// The JSON objects that `docs/protocol.md` shows, each in a line.
+/// Returns the single-line JSON examples in `docs/reference/protocol.md`.
 pub fn documented() -> impl Iterator<Item = &'static str> {
     include_str!("../../../docs/reference/protocol.md").lines().filter(|line| line.starts_with('{'))
 }
 
-/// An input that stands for several: before each of them its length, in two bytes.
+/// Splits one input into several parts, each prefixed with a two-byte length.
 pub fn parts(mut input: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (length, rest) = input.split_first_chunk::<2>()?;
@@ -107,7 +108,7 @@ pub fn joined<P: AsRef<[u8]>>(parts: impl IntoIterator<Item = P>) -> Vec<u8> {
     let mut whole = Vec::new();
     for part in parts {
         let part = part.as_ref();
-        let length = u16::try_from(part.len()).expect("a part is short");
+        let length = u16::try_from(part.len()).expect("a part is shorter than 64 KiB");
         whole.extend_from_slice(&length.to_be_bytes());
         whole.extend_from_slice(part);
     }

@@ -4,7 +4,8 @@ use std::panic::catch_unwind;
 use std::sync::Mutex;
 
 use hearth_fuzz::{TARGETS, documented, golden, joined, parts, within_bounds};
-// Built with counters, the crate needs whoever reads them.
+// When built with coverage instrumentation, the crate has to link libFuzzer, which reads the
+// counters.
 use libfuzzer_sys as _;
 
 /// Memory use is measured for the whole process, so the tests that measure it must not overlap.
@@ -24,7 +25,7 @@ fn every_target_passes_on_its_corpus() {
 }
 
 #[test]
-fn a_parser_that_believes_a_length_is_caught() {
+fn a_parser_that_allocates_too_much_memory_is_caught() {
     let _exclusive = MEASURING.lock();
     within_bounds(b"1 MB", |_| drop(vec![0_u8; 1 << 20]));
     let greedy = || within_bounds(b"16 MB", |_| drop(vec![0_u8; 16 << 20]));
@@ -32,7 +33,7 @@ fn a_parser_that_believes_a_length_is_caught() {
 }
 
 #[test]
-fn samples_are_found_and_parts_are_put_together_and_taken_apart() {
+fn samples_are_decoded_and_parts_survive_a_round_trip() {
     assert_eq!(golden("hello 00ff\nlong name 10\n"), [vec![0, 0xff], vec![0x10]]);
     assert!(documented().count() > 10);
     let whole = joined(["one", "", "three"]);

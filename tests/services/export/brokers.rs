@@ -1,4 +1,4 @@
-//! A real Kafka (KRaft, one node) and a real nats-server. Both demand TLS and a password.
+//! A real single-node Kafka (KRaft) and a real nats-server. Both require TLS and a password.
 
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
@@ -15,7 +15,7 @@ use test_cluster::{Access, Reaper, maven, skip};
 
 const PARTITIONS: i32 = 3;
 
-/// A program that can be killed and started again. A failing test shows the end of its log.
+/// A process that can be killed and restarted. If the test fails, the end of its log is printed.
 pub(super) struct Process {
     command: Command,
     log: PathBuf,
@@ -64,13 +64,14 @@ impl Drop for Process {
 pub(super) struct Brokers {
     pub(super) kafka: Process,
     pub(super) nats: Process,
-    /// A loopback address of their own, so that nobody takes their ports while they are dead.
+    /// A dedicated loopback address, so that no other process takes the brokers' ports while they
+    /// are down.
     pub(super) host: Ipv4Addr,
     pub(super) access: Access,
 }
 
 impl Brokers {
-    /// None when this machine lacks a program.
+    /// Starts both brokers. Returns `None` if a required program is not installed.
     pub(super) fn start(dir: &Path) -> Option<Self> {
         let runs = |program: &&str| Command::new(program).arg("--version").output().is_ok();
         let nats = ["nats-server", "/usr/sbin/nats-server"].into_iter().find(runs);
@@ -92,7 +93,8 @@ impl Brokers {
         format!("{}:{}", self.host, if of == "kafka" { 19092 } else { 14222 })
     }
 
-    /// All records of the topic, which the first call creates. None while Kafka does not answer.
+    /// Returns all records in the topic, which the first call creates. Returns `None` while Kafka
+    /// is unavailable.
     pub(super) async fn in_kafka(&self) -> Option<Vec<Value>> {
         let login = Credentials::new(self.access.user(), self.access.text("password"));
         let deadline = Some(Duration::from_secs(1));
@@ -121,7 +123,8 @@ impl Brokers {
         Some(all)
     }
 
-    /// All records of the stream, which the first call creates. None while NATS does not answer.
+    /// Returns all records in the stream, which the first call creates. Returns `None` while NATS
+    /// is unavailable.
     pub(super) async fn in_nats(&self) -> Option<Vec<Value>> {
         let options = async_nats::ConnectOptions::new()
             .tls_client_config((*self.access.tls()).clone())

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The jars of a Kafka broker, for the stories of `hearth export kafka`. -->
+<!-- The jars of a Kafka broker, for the end-to-end tests of `hearth export kafka`. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>hearth</groupId>

@@ -1,4 +1,5 @@
-//! Holds `docs/reference/export.schema.json` and `docs/reference/export.asyncapi.yaml` against exported records.
+//! Validates exported records against `docs/reference/export.schema.json` and
+//! `docs/reference/export.asyncapi.yaml`.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +8,8 @@ use serde_json::{Value, json};
 const SCHEMA: &str = include_str!("../../../docs/reference/export.schema.json");
 const ASYNCAPI: &str = include_str!("../../../docs/reference/export.asyncapi.yaml");
 
-/// Each record fits, no field of one is missing in the schema, and each type is among them.
+/// Asserts that every record is valid, that the schema describes all of their fields, and that
+/// every record type occurs.
 pub(super) fn describes(records: &[Value]) {
     let schema: Value = serde_json::from_str(SCHEMA).unwrap();
     let mut seen = BTreeSet::new();
@@ -23,14 +25,15 @@ pub(super) fn describes(records: &[Value]) {
         }
         seen.insert(n);
     }
-    assert_eq!(seen.len(), forms.len(), "the story makes a record of each type");
+    assert_eq!(seen.len(), forms.len(), "the test produces a record of each type");
 }
 
 fn resolved<'a>(root: &'a Value, reference: &Value) -> &'a Value {
     root.pointer(&reference.as_str().unwrap()[1..]).unwrap_or_else(|| panic!("no {reference}"))
 }
 
-/// The few keywords of JSON Schema that the file uses; any other fails the test.
+/// Validates `value` against `schema`. Supports only the JSON Schema keywords that the file uses,
+/// and panics on any other.
 fn fits(root: &Value, schema: &Value, value: &Value) -> bool {
     let chars = value.as_str().map(|text| text.chars().count());
     let length = chars.or(value.as_array().map(Vec::len)).map(|length| length as u64);
@@ -62,13 +65,13 @@ fn fits(root: &Value, schema: &Value, value: &Value) -> bool {
                 Value::Array(_) => rule == "array",
                 Value::Object(_) => rule == "object",
             },
-            other => panic!("the keyword {other} is not checked"),
+            other => panic!("unsupported schema keyword {other}"),
         }
     })
 }
 
 #[test]
-fn the_asyncapi_names_the_schema_and_its_example_fits() {
+fn the_asyncapi_file_references_the_schema_and_its_example_is_valid() {
     let schema: Value = serde_json::from_str(SCHEMA).unwrap();
     let api: Value = serde_saphyr::from_str(ASYNCAPI).unwrap();
     assert_eq!(api["channels"]["nats"]["address"], "hearth.{tenant}.{conversation_id}");

@@ -1,4 +1,4 @@
-//! Users whose tokens the mesh signs.
+//! Tests of bots, which are users whose tokens the mesh itself signs.
 
 #[path = "../../../crates/client/examples/bot.rs"]
 #[allow(dead_code, reason = "its `main` only reads the environment")]
@@ -15,7 +15,7 @@ use tokio::process::Command;
 use super::receiver::Receiver;
 use super::{User, text};
 
-/// Creates a bot. Returns its id too.
+/// Creates a bot, and returns its id and a client for it.
 async fn bot(admin: &User) -> (String, User) {
     let made = admin.must("POST", "/v1/bots", json!({"name": "Echo"})).await;
     (text(&made["user_id"]), User { edge: admin.edge.clone(), token: text(&made["token"]) })
@@ -63,14 +63,14 @@ pub(super) async fn a_bot_works_at_every_edge_until_it_is_deleted(
     assert_eq!(admin.get("/v1/bots").await["bots"], json!([]));
 }
 
-pub(super) async fn the_example_of_each_sdk_answers(mesh: &Mesh) {
+pub(super) async fn the_example_bot_of_each_sdk_replies(mesh: &Mesh) {
     let admin = User::new(mesh, "demo", "root", &["tenant_admin"]);
     let (id, User { edge, token }) = bot(&admin).await;
     let running = tokio::spawn(example::run(edge, token));
     is_answered(&admin, &id).await;
     running.abort();
 
-    // Tests run in their crate's folder.
+    // Tests run with the crate's directory as the working directory.
     let sdk = Path::new("../sdk/typescript");
     let (id, User { edge, token }) = bot(&admin).await;
     let mut node = Command::new("node");
@@ -79,7 +79,7 @@ pub(super) async fn the_example_of_each_sdk_answers(mesh: &Mesh) {
     is_answered(&admin, &id).await;
 }
 
-/// Asks until the bot has connected.
+/// Sends messages until the bot has connected and replies.
 async fn is_answered(user: &User, bot: &str) {
     let group = user.group(&[bot]).await;
     let answer = eventually("an echo", || async {

@@ -1,21 +1,21 @@
-//! A POST to a secret URL becomes a message.
+//! Tests of incoming webhooks, which turn a POST to a secret URL into a message.
 
 use hearth_stories::eventually;
-use hearth_stories::http::{self, Answer};
+use hearth_stories::http::{self, HttpResponse};
 use hearth_stories::mesh::Mesh;
 use serde_json::{Value, json};
 
 use super::{User, text};
 
-/// Creates a hook. Returns the path of its URL.
+/// Creates a hook, and returns the path of its URL.
 pub(super) async fn hook(admin: &User, conversation: &str, name: &str) -> String {
     let hooks = format!("/v1/conversations/{conversation}/hooks");
     let made = admin.must("POST", &hooks, json!({"name": name})).await;
-    text(&made["url"]).strip_prefix(&admin.edge).expect("a URL of this edge").to_owned()
+    text(&made["url"]).strip_prefix(&admin.edge).expect("the URL points to this edge").to_owned()
 }
 
-pub(super) async fn post(edge: &str, path: &str, body: &str) -> Answer {
-    eventually("an answer to a hook", || async {
+pub(super) async fn post(edge: &str, path: &str, body: &str) -> HttpResponse {
+    eventually("a response to a hook request", || async {
         let answer = http::request("POST", edge, path, None, body.to_owned()).await;
         answer.ok().filter(|answer| answer.status != 503)
     })
@@ -68,7 +68,7 @@ pub(super) async fn a_hook_posts_until_it_is_deleted(mesh: &Mesh) {
     assert_eq!(post(&far, &path, native).await.status, 404);
 }
 
-pub(super) async fn a_flood_is_refused(mesh: &Mesh) {
+pub(super) async fn a_flood_is_rate_limited(mesh: &Mesh) {
     let ann = User::new(mesh, "demo", "ann", &[]);
     let group = ann.group(&[]).await;
     let (loud, quiet) = (hook(&ann, &group, "loud").await, hook(&ann, &group, "quiet").await);

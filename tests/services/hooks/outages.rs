@@ -1,4 +1,4 @@
-//! Receivers and nodes fail.
+//! Tests of webhook delivery while receivers and nodes fail.
 
 use hearth_stories::mesh::Mesh;
 use hearth_stories::{eventually, http};
@@ -7,10 +7,11 @@ use serde_json::json;
 use super::User;
 use super::receiver::{DOWN, Receiver};
 
-/// More frames than a consumer may keep open.
+/// More frames than a consumer may have in progress at once.
 const BACKLOG: usize = 270;
 
-/// Each pause here stands for one of five minutes, so twelve attempts stand for an hour.
+/// Each retry delay here represents five minutes in production, so twelve attempts represent an
+/// hour.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_receiver_that_was_down_gets_everything_in_order_across_a_crash_and_a_lost_region() {
     let Some(receiver) = Receiver::start().await else { return };
@@ -24,15 +25,24 @@ async fn a_receiver_that_was_down_gets_everything_in_order_across_a_crash_and_a_
     for body in &said[..BACKLOG] {
         ann.say(&group, body).await;
     }
-    assert_eq!(healthy.bodies(BACKLOG).await, said[..BACKLOG], "the dead one holds up nobody");
+    assert_eq!(
+        healthy.bodies(BACKLOG).await,
+        said[..BACKLOG],
+        "a failing receiver must not block other receivers"
+    );
     let attempts =
         eventually("retries", || async { Some(down.attempts().await).filter(|it| it.len() > 12) });
     let attempts = attempts.await;
-    assert!(attempts.iter().all(|it| it["id"] == attempts[0]["id"]), "nothing overtakes");
+    assert!(
+        attempts.iter().all(|it| it["id"] == attempts[0]["id"]),
+        "later events must not overtake the failing one"
+    );
 
-    // No message follows, so only the stored cursor can bring the backlog.
-    eventually("the shard's cursor passes", || async { has_no_lag(&mesh).await.then_some(()) })
-        .await;
+    // No further message is sent, so only the stored cursor can trigger delivery of the backlog.
+    eventually("the shard's cursor to catch up", || async {
+        has_no_lag(&mesh).await.then_some(())
+    })
+    .await;
     mesh.kill_9();
     down.answer(204).await;
     mesh.start();
@@ -59,7 +69,7 @@ async fn has_no_lag(mesh: &Mesh) -> bool {
     !lags.is_empty() && lags.iter().all(|line| line.ends_with(" 0"))
 }
 
-/// The mesh gives up after one attempt.
+/// Requires a mesh that gives up on a delivery after one attempt.
 pub(super) async fn given_up_events_are_listed_and_410_disables(mesh: &Mesh, receiver: &Receiver) {
     let ann = User::new(mesh, "demo", "ann", &[]);
     let group = ann.group(&[]).await;

@@ -1,4 +1,4 @@
-//! Who hears of which changes, and where they may go.
+//! Tests which changes each subscriber receives, and which destinations are allowed.
 
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
@@ -43,7 +43,7 @@ pub(super) async fn a_subscriber_gets_what_a_session_gets(mesh: &Mesh, receiver:
     assert_eq!(redirected, json!({"delivered": false, "status": 307, "error": "status"}));
 }
 
-pub(super) async fn nobody_hears_more_than_they_may(mesh: &Mesh, receiver: &Receiver) {
+pub(super) async fn subscribers_receive_only_authorized_events(mesh: &Mesh, receiver: &Receiver) {
     let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| User::new(mesh, "demo", name, &[]));
     let [admin, foreign] =
         ["demo", "demo-eu"].map(|it| User::new(mesh, it, "root", &["tenant_admin"]));
@@ -79,7 +79,7 @@ pub(super) async fn nobody_hears_more_than_they_may(mesh: &Mesh, receiver: &Rece
     assert_eq!([of_ann.bodies(1).await, of_bob.bodies(1).await], [["one"], ["one"]]);
 }
 
-/// It must be the mesh's first use of hooks: then no node has cached the suspensions.
+/// Must be the first use of hooks on this mesh, so that no node has cached the suspensions.
 pub(super) async fn a_suspension_stops_hooks_and_pauses_subscriptions(
     mesh: &Mesh,
     receiver: &Receiver,
@@ -102,7 +102,7 @@ pub(super) async fn a_suspension_stops_hooks_and_pauses_subscriptions(
     assert_eq!(paused.bodies(1).await, ["meanwhile"]);
 }
 
-pub(super) async fn private_addresses_and_garbage_are_refused(mesh: &Mesh) {
+pub(super) async fn private_addresses_and_invalid_input_are_rejected(mesh: &Mesh) {
     let admin = User::new(mesh, "demo", "root", &["tenant_admin"]);
     let urls = [
         "https://169.254.169.254/",
@@ -122,7 +122,7 @@ pub(super) async fn private_addresses_and_garbage_are_refused(mesh: &Mesh) {
     }
 }
 
-/// The zone `eu` allows the host 127.0.0.1 alone. Ends the mesh.
+/// Requires that the zone `eu` allows only the host 127.0.0.1. Shuts the mesh down.
 pub(super) async fn a_pinned_tenant_leaves_nothing_outside_its_zone(
     mesh: &mut Mesh,
     receiver: &Receiver,
@@ -146,6 +146,6 @@ pub(super) async fn a_pinned_tenant_leaves_nothing_outside_its_zone(
     }
     assert!(
         mesh.regions_holding(path.rsplit('.').next().unwrap()).is_empty(),
-        "only its hash rests"
+        "only its hash is stored"
     );
 }

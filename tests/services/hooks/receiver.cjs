@@ -1,5 +1,5 @@
 // Receives webhooks on any path and verifies them with the reference library. It prints its port.
-// PUT sets a path's `secret` or the `status` that it answers. GET lists what came there.
+// PUT sets a path's `secret` or the `status` that it returns. GET lists the requests it received.
 
 const { createServer } = require("node:http");
 const { text } = require("node:stream/consumers");

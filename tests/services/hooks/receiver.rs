@@ -1,4 +1,4 @@
-//! The far end of outgoing webhooks: `receiver.cjs`, in Node.
+//! The receiver of outgoing webhooks, which runs `receiver.cjs` in Node.
 
 use std::collections::HashSet;
 use std::process::Stdio;
@@ -10,7 +10,7 @@ use tokio::process::{Child, Command};
 
 use super::{User, text};
 
-/// In place of a status: the receiver drops the connection.
+/// Pseudo status code that makes the receiver drop the connection.
 pub(super) const DOWN: u16 = 0;
 
 pub(super) struct Receiver {
@@ -18,11 +18,11 @@ pub(super) struct Receiver {
     _process: Child,
 }
 
-/// A subscription, and its own path at the receiver.
+/// A subscription with its own path on the receiver.
 pub(super) struct Subscriber {
     receiver: String,
     pub(super) path: String,
-    /// The subscription's path at an edge.
+    /// The subscription's resource path in the edge's API.
     pub(super) resource: String,
 }
 
@@ -35,11 +35,12 @@ impl Receiver {
         node.args(["--eval", include_str!("receiver.cjs")]).current_dir(env!("CARGO_MANIFEST_DIR"));
         let mut process = node.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
         let port = BufReader::new(process.stdout.take().unwrap()).lines().next_line().await;
-        let url = format!("http://127.0.0.1:{}", port.unwrap().expect("its port"));
+        let url =
+            format!("http://127.0.0.1:{}", port.unwrap().expect("the receiver prints its port"));
         Some(Self { url, _process: process })
     }
 
-    /// To new messages.
+    /// Subscribes to new messages.
     pub(super) async fn subscribe(&self, user: &User, conversation: Option<&str>) -> Subscriber {
         self.subscribe_to(user, conversation, &["message.new"]).await
     }
@@ -73,11 +74,11 @@ impl Subscriber {
     pub(super) async fn attempts(&self) -> Vec<Value> {
         let attempts = http::get(&self.receiver, &self.path, "").await.body;
         let attempts = attempts.as_array().unwrap().clone();
-        assert!(attempts.iter().all(|it| it["event"].is_object()), "a signature is wrong");
+        assert!(attempts.iter().all(|it| it["event"].is_object()), "invalid webhook signature");
         attempts
     }
 
-    /// The accepted events, each `webhook-id` once, as soon as there are at least so many.
+    /// Waits for at least `count` accepted events, and returns them deduplicated by `webhook-id`.
     pub(super) async fn events(&self, count: usize) -> Vec<Value> {
         eventually(&format!("{count} webhooks"), || async {
             let (mut attempts, mut seen) = (self.attempts().await, HashSet::new());
@@ -92,12 +93,12 @@ impl Subscriber {
         self.events(count).await.iter().map(|event| text(&event["payload"]["body"])).collect()
     }
 
-    /// As this user's list shows it; none when it is not listed.
+    /// Returns the subscription's state as listed for `user`, or `None` if it is not listed.
     pub(super) async fn state(&self, user: &User) -> Option<String> {
         let listed = user.get("/v1/subscriptions").await;
         let mut listed = listed["subscriptions"].as_array().unwrap().iter();
         let own = listed.find(|it| self.resource.ends_with(&text(&it["subscription_id"])))?;
-        assert!(own["secret"].is_null(), "the secret is shown once");
+        assert!(own["secret"].is_null(), "the secret is only returned on creation");
         Some(text(&own["state"]))
     }
 

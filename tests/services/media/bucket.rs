@@ -1,4 +1,4 @@
-//! A real S3 server and a real clamd.
+//! Tests with a real S3 server and a real clamd.
 
 use hearth_stories::media::servers::{Server, VIRUS};
 use hearth_stories::media::{declared, fetch, filler};
@@ -8,7 +8,7 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: s3-clamd"]
-async fn a_bucket_serves_only_checked_files_of_its_own_zone() {
+async fn a_bucket_serves_only_scanned_files_of_its_own_zone() {
     let (Some(s3), Some(clamd)) = tokio::join!(Server::s3(&["pinned", "open"]), Server::clamd())
     else {
         return;
@@ -25,7 +25,7 @@ async fn a_bucket_serves_only_checked_files_of_its_own_zone() {
     ];
     let mesh = Mesh::with_services(&services.concat());
     let ann = User::new(&mesh, EU, "demo-eu", "ann");
-    presigned_urls_do_one_thing(&s3, &ann).await;
+    presigned_urls_allow_only_one_operation(&s3, &ann).await;
     a_bad_file_is_never_served(&s3, &ann).await;
     each_zone_keeps_to_its_hosts_and_buckets(&mesh, &s3, &ann).await;
 
@@ -40,12 +40,12 @@ async fn a_bucket_serves_only_checked_files_of_its_own_zone() {
     assert_eq!((&media["state"], media.get("url")), (&json!("scanning"), None));
 }
 
-async fn presigned_urls_do_one_thing(s3: &Server, ann: &User) {
+async fn presigned_urls_allow_only_one_operation(s3: &Server, ann: &User) {
     let id = ann.upload(&photo()).await;
     let (url, full) = (&ann.show(&id).await.body["url"], ann.download(&id).await);
     let text = url.as_str().unwrap();
     assert!(text.starts_with(&format!("http://127.0.0.1:{}/pinned/", s3.port)));
-    assert!(full.body().starts_with(&[0xff, 0xd8]) && !contains(full.body(), PLACE));
+    assert!(full.body().starts_with(&[0xff, 0xd8]) && !contains(full.body(), EXIF_LOCATION));
     let proxied = &ann.show(&format!("{id}?proxy=true")).await.body["url"];
     assert!(proxied.as_str().unwrap().starts_with(&ann.edge));
     for url in [url, proxied] {
@@ -57,7 +57,7 @@ async fn presigned_urls_do_one_thing(s3: &Server, ann: &User) {
         fetch("GET", &json!(text.replace("/full?", "/thumbnail?")), &[], b"").await.status(),
         403
     );
-    until_erased(&s3.bucket_dir("pinned"), PLACE).await;
+    until_erased(&s3.bucket_dir("pinned"), EXIF_LOCATION).await;
 }
 
 async fn a_bad_file_is_never_served(s3: &Server, ann: &User) {
@@ -68,7 +68,7 @@ async fn a_bad_file_is_never_served(s3: &Server, ann: &User) {
     is_rejected(ann, &id, "scanner").await;
     until_erased(&s3.bucket_dir("pinned"), VIRUS).await;
 
-    // A presigned URL binds no size, and outlives the check.
+    // A presigned URL does not limit the size, and remains valid after the file has been checked.
     let (id, upload) = ann.announce("", declared(5)).await;
     put(&upload["url"], b"more than five").await;
     is_rejected(ann, &id, "size_mismatch").await;
@@ -90,7 +90,7 @@ async fn each_zone_keeps_to_its_hosts_and_buckets(mesh: &Mesh, s3: &Server, ann:
     assert_eq!(dirs.each_ref().map(|dir| holds(dir, open)), [false, true, false]);
     let abroad = User::new(mesh, US, "demo", "ann");
     assert_eq!(abroad.download(&open_id).await.body(), &open[..]);
-    // The zone's list lacks the host of this region's bucket.
+    // The host of this region's bucket is not on the zone's egress allowlist.
     assert_eq!(abroad.ask("POST", "/v1/media", declared(5)).await.code(), "residency_denied");
 
     delete(ann, &posted(ann, &group(ann, &[]).await, &id).await).await;

@@ -1,4 +1,4 @@
-//! SIGKILL in the middle of an upload and of a scan; quotas; the sweeper. The scanner speaks HTTP.
+//! Tests SIGKILL during an upload and during a scan, quotas, and the sweeper. Uses an HTTP scanner.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -48,7 +48,7 @@ async fn uploads_and_scans_survive_sigkill_and_only_orphans_are_swept() {
     mesh.start();
     let [ann, bob] = users(&mesh);
     resume(&ann, &large, &content).await;
-    eventually("the sweeper repeats the scan", || async {
+    eventually("the sweeper to repeat the scan", || async {
         (ann.show(&waiting).await.body["state"] == "ready").then_some(())
     })
     .await;
@@ -64,7 +64,7 @@ async fn uploads_and_scans_survive_sigkill_and_only_orphans_are_swept() {
         [ann.upload(b"orphan-70c2, ready").await, ann.put(b"orphan-70c2, open").await, large];
     assert!(holds(mesh.dir(), b"orphan-70c2"));
 
-    // The grace shrinks only now, so no step above races the sweeper.
+    // Shorten the grace period only now, so that none of the steps above races with the sweeper.
     mesh.kill_9();
     configure(1);
     mesh.start();
@@ -73,7 +73,7 @@ async fn uploads_and_scans_survive_sigkill_and_only_orphans_are_swept() {
         until_status(&ann, orphan, 404).await;
     }
     until_erased(mesh.dir(), b"orphan-70c2").await;
-    eventually("the quota is free again", || async {
+    eventually("the quota to be released", || async {
         (ann.ask("POST", "/v1/media", in_parts.clone()).await.status == 201).then_some(())
     })
     .await;
@@ -84,7 +84,8 @@ async fn uploads_and_scans_survive_sigkill_and_only_orphans_are_swept() {
     bob.download(&waiting).await;
 }
 
-/// Its URL, and a switch. While the switch is off it answers 503.
+/// Starts a scanner, and returns its URL and an availability flag. While the flag is false, the
+/// scanner responds with 503.
 #[allow(clippy::disallowed_types, reason = "a real socket outside the product")]
 async fn scanner() -> (String, Arc<AtomicBool>) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

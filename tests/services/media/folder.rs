@@ -1,4 +1,4 @@
-//! The defaults of `hearth up`: the edge streams files from the region's folder.
+//! Tests the default of `hearth up`, where the edge streams files from the region's directory.
 
 use hearth_stories::media::{declared, fetch};
 use hearth_stories::mesh::Mesh;
@@ -7,7 +7,7 @@ use hearth_stories::socket::Socket;
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_reaches_those_who_see_its_message_and_nobody_else() {
+async fn a_file_is_accessible_only_to_users_who_can_see_its_message() {
     let mesh = Mesh::with_services("");
     let [ann, bob, eve] = [(EU, "ann"), (US, "bob"), (EU, "eve")]
         .map(|(region, name)| User::new(&mesh, region, "demo", name));
@@ -16,8 +16,8 @@ async fn a_file_reaches_those_who_see_its_message_and_nobody_else() {
         Box::pin(a_picture_arrives_in_order(&ann, &bob, [&eve, &pinned])),
         Box::pin(a_failed_send_grants_nothing(&ann, &bob, &eve)),
         Box::pin(the_last_deletion_removes_the_file(&mesh, &ann, &eve)),
-        Box::pin(a_url_does_one_thing(&pinned)),
-        Box::pin(garbage_is_refused(&pinned)),
+        Box::pin(a_url_allows_only_one_operation(&pinned)),
+        Box::pin(invalid_input_is_rejected(&pinned)),
     );
     a_pinned_file_stays_in_its_zone(&mesh, &pinned).await;
 }
@@ -44,7 +44,7 @@ async fn a_picture_arrives_in_order(ann: &User, bob: &User, strangers: [&User; 2
     assert_eq!(first["payload"]["attachments"], attachments);
     assert_eq!(reader.next_where("the text", is_new).await["payload"]["body"], "do you like it?");
     assert_eq!(full.headers()["content-type"], "image/jpeg");
-    assert!(!contains(full.body(), PLACE));
+    assert!(!contains(full.body(), EXIF_LOCATION));
     let thumbnail = fetch("GET", &bob.show(&id).await.body["thumbnail_url"], &[], b"").await;
     assert_eq!(image::load_from_memory(thumbnail.body()).unwrap().width(), 480);
     for stranger in strangers {
@@ -66,7 +66,7 @@ async fn a_failed_send_grants_nothing(ann: &User, bob: &User, eve: &User) {
     let mut refused_at_home = message(&album, &id);
     refused_at_home["reply_to"] = json!(99);
     assert_eq!(ann.ask("POST", "/v1/messages", refused_at_home).await.status, 400);
-    // The same name, so the same message id, but no file.
+    // The same `client_msg_id`, and therefore the same message id, but without the file.
     let text = json!({"conversation_id": album, "client_msg_id": id, "body": "no file"});
     ann.must("POST", "/v1/messages", text).await;
     assert_eq!(post(ann, &album, &id).await.code(), "client_msg_id_reused");
@@ -76,7 +76,8 @@ async fn a_failed_send_grants_nothing(ann: &User, bob: &User, eve: &User) {
     assert_eq!(post(eve, &own, &id).await.status, 404);
     eve.must("PATCH", "/v1/users/me", json!({"avatar_media_id": id})).await;
     eve.must("PATCH", &format!("/v1/groups/{own}"), json!({"avatar_media_id": id})).await;
-    // The consumer is past the avatar once it has removed a later file of the same conversation.
+    // Once the consumer has removed a later file of the same conversation, it has also processed
+    // the avatar.
     let later = eve.upload(b"later").await;
     delete(eve, &posted(eve, &own, &later).await).await;
     until_status(eve, &later, 404).await;
@@ -105,7 +106,7 @@ async fn the_last_deletion_removes_the_file(mesh: &Mesh, ann: &User, eve: &User)
     until_erased(mesh.dir(), content).await;
 }
 
-async fn a_url_does_one_thing(user: &User) {
+async fn a_url_allows_only_one_operation(user: &User) {
     let page = b"<html><script>alert(1)</script>";
     let (id, upload) = user.announce("", declared(page.len())).await;
     let preflight = [("origin", user.edge.as_str()), ("access-control-request-method", "PUT")];
@@ -137,7 +138,7 @@ async fn a_url_does_one_thing(user: &User) {
     }
 }
 
-async fn garbage_is_refused(user: &User) {
+async fn invalid_input_is_rejected(user: &User) {
     let with = |field: &str, value| {
         let mut declared = declared(5);
         declared[field] = value;
@@ -160,7 +161,7 @@ async fn garbage_is_refused(user: &User) {
     let (id, upload) = user.announce("", with("sha256", json!("0".repeat(64)))).await;
     put(&upload["url"], b"other").await;
     is_rejected(user, &id, "sha256_mismatch").await;
-    // Its frame header claims 30,000 by 30,000 pixels.
+    // Make the JPEG frame header claim 30,000 by 30,000 pixels.
     let mut bomb = photo();
     let frame = bomb.windows(2).position(|marker| marker == [0xff, 0xc0]).unwrap();
     bomb[frame + 5..frame + 9].copy_from_slice(&[0x75, 0x30, 0x75, 0x30]);

@@ -1,4 +1,5 @@
-//! A tenant's classifier. It finds `toxic` toxic, and fails on `breaks`. It ends with its test.
+//! A stub for a tenant's classifier. It classifies messages that contain `toxic` as toxic, and
+//! returns an error for those that contain `breaks`. It stops when its test ends.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -37,7 +38,7 @@ impl Classifier {
         this
     }
 
-    /// While set, requests get no answer.
+    /// While set, the classifier does not respond to requests.
     pub(super) fn hang(&self, hangs: bool) {
         self.hangs.store(hangs, Ordering::SeqCst);
     }

@@ -1,4 +1,4 @@
-//! Reports of users, in the pinned tenant.
+//! Tests of user reports, in the tenant that is pinned to a zone.
 
 use std::fs;
 use std::path::Path;
@@ -11,11 +11,11 @@ use super::{AUDIT, REPORTS, RULES, User, text};
 
 const THREAT: &str = "a-threat-7c3f9a";
 const REASON: &str = "Sperrgrund-51d2e8";
-/// So many of the largest messages overflow a table of 16 MiB.
+/// Enough messages of the maximum size to overflow a 16 MiB table.
 const REPORTS_PER_DAY: usize = 170;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_report_keeps_its_evidence_for_the_tenants_moderators_alone() {
+async fn a_report_keeps_its_evidence_and_only_the_tenants_moderators_can_read_it() {
     let mut mesh = Mesh::with_services(&format!("moderation.reports_per_day = {REPORTS_PER_DAY}"));
     let [ann, mal, eve] = ["ann", "mal", "eve"].map(|name| User::new(&mesh, "demo-eu", name, &[]));
     let moderator = User::new(&mesh, "demo-eu", "mod", &["moderator"]);
@@ -31,7 +31,9 @@ async fn a_report_keeps_its_evidence_for_the_tenants_moderators_alone() {
     assert_eq!(filed.status, 201, "{}", filed.body);
     assert_eq!(ann.report(&group, seq).await.body, filed.body);
     mal.edit(&group, seq, "nothing happened").await;
-    let [report] = &moderator.reports("state=open").await[..] else { panic!("not one report") };
+    let [report] = &moderator.reports("state=open").await[..] else {
+        panic!("expected exactly one report")
+    };
     assert_eq!([&report["message"]["body"], &report["reporter"]], [THREAT, "ann"]);
     let context = report["context"].as_array().unwrap().iter().map(|it| text(&it["body"]));
     assert_eq!(context.collect::<String>(), "23456");
@@ -41,7 +43,7 @@ async fn a_report_keeps_its_evidence_for_the_tenants_moderators_alone() {
     assert_eq!(foreign.act(report, "delete_message").await.code(), "not_found");
     assert!(foreign.reports("").await.is_empty());
     roles_are_checked(&ann, &moderator, report).await;
-    garbage_is_refused(&ann, &moderator, &group).await;
+    invalid_input_is_rejected(&ann, &moderator, &group).await;
 
     assert_eq!(moderator.act(report, "release").await.code(), "conflict");
     for _ in 0..2 {
@@ -86,7 +88,7 @@ async fn roles_are_checked(user: &User, moderator: &User, report: &Value) {
     }
 }
 
-async fn garbage_is_refused(user: &User, moderator: &User, group: &str) {
+async fn invalid_input_is_rejected(user: &User, moderator: &User, group: &str) {
     for (field, value, code) in [
         ("seq", json!(0), "not_found"),
         ("seq", json!(u64::MAX), "not_found"),

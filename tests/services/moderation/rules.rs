@@ -1,4 +1,4 @@
-//! Automatic rules flag, hold and delete after the commit.
+//! Tests of automatic rules, which flag, hold and delete messages after they are committed.
 
 use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
@@ -38,10 +38,12 @@ async fn rules_flag_hold_and_delete_and_a_crash_skips_no_check() {
     let released = a_held_message_is_released_once(&ann, &group).await;
     a_flood_is_cut(&ann).await;
 
-    // The mesh dies while the classifier owes its answer.
+    // Kill the mesh while a classifier request is outstanding.
     classifier.hang(true);
     let message = ann.say(&group, "toxic");
-    let asked = eventually("the request", || async { classifier.has_seen("toxic").then_some(()) });
+    let asked = eventually("the classifier request", || async {
+        classifier.has_seen("toxic").then_some(())
+    });
     let (toxic, ()) = tokio::join!(message, asked);
     mesh.kill_9();
     classifier.hang(false);
@@ -61,7 +63,7 @@ async fn rules_flag_hold_and_delete_and_a_crash_skips_no_check() {
     ann.until_audited(&["rules.set", "rule.flag", "rule.hold", "rule.delete", "report.release"])
         .await;
 
-    // A release does not cover an edit.
+    // Releasing a message does not exempt later edits from the rules.
     ann.edit(&group, released, "https://evil.example/y").await;
     ann.until_deleted(&group, released).await;
 }
@@ -85,7 +87,7 @@ async fn a_held_message_is_released_once(ann: &User, group: &str) -> u64 {
     let report = until_reported(ann, group, held).await;
     assert_eq!([&report["state"], &report["verdict"]], ["open", "hold"]);
 
-    // The sender cannot release it by taking the name of a release.
+    // The sender cannot bypass the hold by using the `client_msg_id` of a release.
     let forged = format!("released-{}", text(&report["report_id"]));
     assert_eq!(ann.send_as(group, &forged, LINK).await.body["seq"], held + 1);
     ann.until_deleted(group, held + 1).await;
@@ -101,7 +103,7 @@ async fn a_held_message_is_released_once(ann: &User, group: &str) -> u64 {
 
 async fn a_flood_is_cut(ann: &User) {
     let group = ann.group(&[]).await;
-    // More than twice the rate: a takeover starts the count anew.
+    // Send more than twice the limit, because a takeover resets the count.
     for _ in 0..22 {
         ann.say(&group, "hi").await;
     }

@@ -1,4 +1,4 @@
-//! A suspension holds at every edge, also after a crash and without a region.
+//! Tests that every edge enforces a suspension, including after a crash or the loss of a region.
 
 use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 use super::{REPORTS, User, text};
 
 const SUSPENSIONS: &str = "/v1/moderation/suspensions";
-const TOLD: &str = "you are suspended: threats";
+const SUSPENDED_DETAIL: &str = "you are suspended: threats";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_suspended_user_is_out_at_every_edge_until_it_is_lifted() {
+async fn every_edge_rejects_a_suspended_user_until_the_suspension_is_lifted() {
     let mut mesh = Mesh::with_services("");
     let [ann, mal] = ["ann", "mal"].map(|name| User::new(&mesh, "demo", name, &[]));
     let namesake = User::new(&mesh, "demo-eu", "mal", &[]);
@@ -30,7 +30,10 @@ async fn a_suspended_user_is_out_at_every_edge_until_it_is_lifted() {
     moderator.must("POST", &path, json!({"action": "suspend_user", "reason": "threats"})).await;
     for (region, mut session) in mesh.regions().iter().zip(sessions) {
         let error = session.next_of("error").await;
-        assert_eq!([&error["payload"]["code"], &error["payload"]["message"]], ["forbidden", TOLD]);
+        assert_eq!(
+            [&error["payload"]["code"], &error["payload"]["message"]],
+            ["forbidden", SUSPENDED_DETAIL]
+        );
         assert_eq!(session.until_closed().await, Some(4003));
         is_out(&mal.at(&mesh, region), &group).await;
     }
@@ -65,11 +68,16 @@ async fn a_suspended_user_is_out_at_every_edge_until_it_is_lifted() {
 
 async fn is_out(user: &User, group: &str) {
     let refused = user.send_as(group, "refused", "let me in").await;
-    assert_eq!([&refused.body["code"], &refused.body["detail"]], ["forbidden", TOLD]);
-    let refused = Socket::open(&user.edge, &user.token).await.err().expect("no upgrade");
-    assert_eq!((refused.status, text(&refused.body["detail"])), (403, TOLD.to_owned()));
+    assert_eq!([&refused.body["code"], &refused.body["detail"]], ["forbidden", SUSPENDED_DETAIL]);
+    let refused =
+        Socket::open(&user.edge, &user.token).await.err().expect("the upgrade must be rejected");
+    assert_eq!((refused.status, text(&refused.body["detail"])), (403, SUSPENDED_DETAIL.to_owned()));
     for (method, path) in [("POST", "/v1/ws/token"), ("GET", "/v1/poll"), ("POST", "/v1/reports")] {
-        assert_eq!(user.ask(method, path, Value::Null).await.body["detail"], TOLD, "{path}");
+        assert_eq!(
+            user.ask(method, path, Value::Null).await.body["detail"],
+            SUSPENDED_DETAIL,
+            "{path}"
+        );
     }
 }
 

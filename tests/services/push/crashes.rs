@@ -1,4 +1,4 @@
-//! Pushes outlive the process and the region that decided them.
+//! Tests that pending pushes survive the loss of the process or region that scheduled them.
 
 use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
@@ -23,7 +23,8 @@ async fn pushes_and_retries_survive_sigkill_and_the_loss_of_a_region() {
     let (tea, cake) = (ann.group(&["bob"]).await, ann.group(&["cat", "dan"]).await);
     bob.joined(&tea).await;
 
-    // After a retry the cursor of messages has passed, and only the retry queue knows these pushes.
+    // After a retry, the message cursor has advanced, so these pushes exist only in the retry
+    // queue.
     ann.say(&cake, "later", &[]).await;
     far.wait_for("read", |_| true).await;
     dan.confirm("dan", &cake, "read", 1).await;
@@ -44,13 +45,17 @@ async fn pushes_and_retries_survive_sigkill_and_the_loss_of_a_region() {
 
     let again = far.wait_for("hanging", |push| push["status"] == 200).await;
     for same in ["collapse_id", "payload", "vapid"] {
-        assert_eq!(again[same], unanswered[same], "a device shows the two as one");
+        assert_eq!(
+            again[same], unanswered[same],
+            "the device must collapse the two pushes into one"
+        );
     }
     let retried = far.wait_for("throttled", |push| push["status"] == 200).await;
     assert_eq!(retried["payload"]["body"], "later");
     far.wait_for("unauthorized", |push| push["status"] == 200).await;
 
-    // No push succeeds while the home lives, so the one that does is the successor's.
+    // No push succeeds while the home region is up, so a successful push must come from the
+    // successor.
     far.answer("hanging", 0, 0).await;
     let seq = User::new(&mesh, "ann").say(&tea, "last words", &[]).await;
     mesh.must(&["region", "kill", "eu-west"]);
@@ -60,5 +65,8 @@ async fn pushes_and_retries_survive_sigkill_and_the_loss_of_a_region() {
         (&rung["payload"]["badge"], &rung["collapse_id"]),
         (&2.into(), &again["collapse_id"])
     );
-    assert!(far.sent_to("read").iter().all(|push| push["status"] == 503), "a read ends retries");
+    assert!(
+        far.sent_to("read").iter().all(|push| push["status"] == 503),
+        "reading a message cancels the retries"
+    );
 }

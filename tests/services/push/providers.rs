@@ -1,4 +1,5 @@
-//! Real receivers of all three providers, with the default grace and a generated VAPID key.
+//! Tests with real receivers for all three providers, the default grace period and a generated
+//! VAPID key.
 
 use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
@@ -9,7 +10,7 @@ use super::user::{User, android, of_seq};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: push"]
-async fn offline_devices_ring_once_and_a_read_on_the_laptop_clears_them() {
+async fn offline_devices_are_notified_once_and_a_read_on_another_device_clears_them() {
     let Some(mut far) = Receivers::start(&["firefox-esr", "java", "mvn", "python3"]) else {
         return;
     };
@@ -17,7 +18,7 @@ async fn offline_devices_ring_once_and_a_read_on_the_laptop_clears_them() {
     let (first, (), ()) = tokio::join!(
         ring_and_clear(&mesh, &far),
         firefox_decrypts(&mesh, &far),
-        a_delivered_message_rings_nobody(&mesh, &far),
+        a_delivered_message_is_not_pushed(&mesh, &far),
     );
 
     let [conversation, tag] =
@@ -28,7 +29,7 @@ async fn offline_devices_ring_once_and_a_read_on_the_laptop_clears_them() {
     assert_eq!(far.sent_to("browser").len(), 1, "a browser gets no silent push");
 }
 
-/// Returns the notification that FCM got.
+/// Returns the notification that FCM received.
 async fn ring_and_clear(mesh: &Mesh, far: &Receivers) -> Value {
     let (ann, bob) = (User::new(mesh, "ann"), User::at(mesh, "us-east", "demo", "bob"));
     ann.must("PATCH", "/v1/users/me", json!({"display_name": "Ann Lee"})).await;
@@ -62,11 +63,15 @@ async fn ring_and_clear(mesh: &Mesh, far: &Receivers) -> Value {
     let google = far.wait_for("android", |_| true).await;
     assert_eq!(google["http"], "2.0");
 
-    // Apple found one token dead before it was registered again. That one stays.
+    // APNs reports one token as invalid with a time before its latest registration. That token is
+    // kept.
     far.wait_for(&once_dead, |push| push["status"] == "UNREGISTERED").await;
     let alive =
         json!({"iphone": "apns", "restored": "apns", "android": "fcm", "browser": "webpush"});
-    eventually("dead tokens go", || async { (bob.devices().await == alive).then_some(()) }).await;
+    eventually("invalid tokens to be removed", || async {
+        (bob.devices().await == alive).then_some(())
+    })
+    .await;
 
     bob.confirm("bob", &tea, "read", 1).await;
     let apple = far.wait_for(&live, |push| push["push_type"] == "background").await;
@@ -81,7 +86,7 @@ async fn ring_and_clear(mesh: &Mesh, far: &Receivers) -> Value {
 }
 
 async fn firefox_decrypts(mesh: &Mesh, far: &Receivers) {
-    // One region generates the key, and another signs with it.
+    // One region generates the key, and another region signs with it.
     let (cat, fox) = (User::new(mesh, "cat"), User::at(mesh, "ap-south", "demo", "fox"));
     let subscription = far.start_firefox(&fox.vapid().await).await;
     fox.register("desk", json!({"provider": "webpush", "subscription": subscription})).await;
@@ -89,12 +94,13 @@ async fn firefox_decrypts(mesh: &Mesh, far: &Receivers) {
     assert_eq!(far.wait_for("worker", |_| true).await["payload"]["body"], "Grüße, 世界");
 }
 
-async fn a_delivered_message_rings_nobody(mesh: &Mesh, far: &Receivers) {
+async fn a_delivered_message_is_not_pushed(mesh: &Mesh, far: &Receivers) {
     let dan = User::with(mesh, "dan", far.browser("dan")).await;
     let eve = User::with(mesh, "eve", far.browser("eve")).await;
     User::with(mesh, "witness", far.browser("witness")).await;
     let tea = dan.group(&["eve", "witness"]).await;
-    // On a busy machine a receipt may miss the grace. Then it tries again.
+    // On a busy machine a receipt may arrive after the grace period, in which case the test
+    // retries.
     eventually("a receipt that cancels a push", || async {
         let received = dan.say(&tea, "received", &[]).await;
         eve.confirm("eve", &tea, "delivered", received).await;
@@ -103,5 +109,5 @@ async fn a_delivered_message_rings_nobody(mesh: &Mesh, far: &Receivers) {
         (!far.sent_to("eve").iter().any(of_seq(received))).then_some(())
     })
     .await;
-    assert!(far.sent_to("dan").is_empty(), "a sender is not told");
+    assert!(far.sent_to("dan").is_empty(), "the sender must not be notified");
 }

@@ -1,4 +1,5 @@
-//! Who is told, how often, and how much leaves. Each part has users of its own on one mesh.
+//! Tests which users are notified, how often, and how much content leaves the mesh. All parts share
+//! one mesh, but use separate users.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -16,7 +17,7 @@ const BURST: usize = 4;
 const PINNED_TOKEN: &str = "pinned-5e1c07d9";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pushes_obey_settings_budget_tenant_and_zone() {
+async fn pushes_respect_settings_budget_tenant_and_zone() {
     let Some(far) = Receivers::start(&[]) else { return };
     let mut mesh = Mesh::with_services(&format!(
         "[push]\ngrace_ms = 500\nbudget = {{ burst = {BURST}, refill_s = 3600 }}\n\
@@ -31,7 +32,7 @@ async fn pushes_obey_settings_budget_tenant_and_zone() {
         previews_shrink(&mesh, &far),
         a_flood_gets_the_budget(&mesh, &far),
         a_pinned_tenant_shows_nothing(&mesh, &far),
-        garbage_is_refused(&mesh, &far),
+        invalid_input_is_rejected(&mesh, &far),
     );
     mesh.end();
 
@@ -55,7 +56,7 @@ fn seqs(far: &Receivers, address: &str) -> Vec<u64> {
     seqs.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// The types of the distinct notifications, sorted.
+/// Returns the sorted types of the distinct notifications.
 fn kinds(far: &Receivers, address: &str) -> Vec<String> {
     let name = |push: Value| ["type", "tag", "seq"].map(|it| push["payload"][it].to_string());
     let distinct: BTreeSet<_> = far.sent_to(address).into_iter().map(name).collect();
@@ -146,7 +147,8 @@ async fn previews_shrink(mesh: &Mesh, far: &Receivers) {
     }
 }
 
-/// 500 messages in ten groups, whose owners in three regions share the user's budget.
+/// Sends 500 messages in ten groups. The groups' owners in three regions share the user's
+/// notification budget.
 async fn a_flood_gets_the_budget(mesh: &Mesh, far: &Receivers) {
     User::with(mesh, "flooded", far.browser("flooded")).await;
     let flood = async |region: &String| {
@@ -161,11 +163,14 @@ async fn a_flood_gets_the_budget(mesh: &Mesh, far: &Receivers) {
         }
     };
     join_all(mesh.regions().iter().cycle().take(10).map(flood)).await;
-    eventually("the budget, the summary, and silence for the other groups", || async {
-        let name = "hearth_push_suppressed_total{reason=\"budget\"}";
-        let suppressed = http::counter(&mesh.admin("eu-west"), name).await;
-        (suppressed >= 5 && kinds(far, "flooded").len() > BURST).then_some(())
-    })
+    eventually(
+        "the budget to be used up, a summary, and suppressed pushes for the other groups",
+        || async {
+            let name = "hearth_push_suppressed_total{reason=\"budget\"}";
+            let suppressed = http::counter(&mesh.admin("eu-west"), name).await;
+            (suppressed >= 5 && kinds(far, "flooded").len() > BURST).then_some(())
+        },
+    )
     .await;
 }
 
@@ -188,7 +193,7 @@ async fn a_pinned_tenant_shows_nothing(mesh: &Mesh, far: &Receivers) {
     assert_eq!(fields, ["badge", "conversation_id", "seq", "tag", "type"].into());
 }
 
-async fn garbage_is_refused(mesh: &Mesh, far: &Receivers) {
+async fn invalid_input_is_rejected(mesh: &Mesh, far: &Receivers) {
     let browser = |field: &str, value: &str| {
         let mut registration = far.browser("garbage");
         *registration["subscription"].pointer_mut(field).unwrap() = value.into();

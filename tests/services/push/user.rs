@@ -1,7 +1,7 @@
-//! A user at an edge, over the bare protocol.
+//! A user at an edge, using the raw protocol.
 
 use hearth_stories::eventually;
-use hearth_stories::http::{self, Answer};
+use hearth_stories::http::{self, HttpResponse};
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
 use serde_json::{Value, json};
@@ -20,15 +20,15 @@ impl User {
         Self { edge: mesh.edge(region), token: mesh.token_of(tenant, name) }
     }
 
-    /// A new user with one registered device.
+    /// Creates a user with one registered device.
     pub(super) async fn with(mesh: &Mesh, name: &str, registration: Value) -> Self {
         let user = Self::new(mesh, name);
         user.register("phone", registration).await;
         user
     }
 
-    /// Repeats the request while the mesh asks for that.
-    pub(super) async fn ask(&self, method: &str, path: &str, body: Value) -> Answer {
+    /// Sends a request, and retries on 503.
+    pub(super) async fn ask(&self, method: &str, path: &str, body: Value) -> HttpResponse {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         eventually(path, || async {
             let answer = http::request(method, &self.edge, path, Some(&self.token), body.clone());
@@ -47,7 +47,7 @@ impl User {
         self.must("PUT", &format!("/v1/devices/{device}/push"), registration).await;
     }
 
-    /// The provider of each device, by its name.
+    /// Returns the push provider of each device, by device id.
     pub(super) async fn devices(&self) -> Value {
         let listed = self.must("GET", "/v1/devices", Value::Null).await;
         let devices = listed["devices"].as_array().unwrap().iter();
@@ -66,9 +66,10 @@ impl User {
         self.must("POST", "/v1/groups", group).await["conversation_id"].as_str().unwrap().into()
     }
 
-    /// Waits until the inbox has the conversation. Names, settings and badges come from there.
+    /// Waits until the conversation is in the inbox, which is the source of names, settings and
+    /// badge counts.
     pub(super) async fn joined(&self, conversation: &str) {
-        eventually("a line in the inbox", || async {
+        eventually("an entry in the inbox", || async {
             let inbox = self.must("GET", "/v1/inbox", Value::Null).await;
             inbox.to_string().contains(conversation).then_some(())
         })
@@ -82,7 +83,8 @@ impl User {
         self.must("POST", "/v1/messages", message).await["seq"].as_u64().unwrap()
     }
 
-    /// Returns when the receipt is committed. A receipt may be lost, so it is repeated.
+    /// Sends a receipt and waits until it is committed. Receipts can be lost, so it is sent
+    /// repeatedly.
     pub(super) async fn confirm(&self, name: &str, conversation: &str, kind: &str, seq: u64) {
         let laptop = tokio::sync::Mutex::new(Socket::session(&self.edge, &self.token).await);
         let path = format!("/v1/conversations/{conversation}/receipts");
@@ -102,7 +104,7 @@ pub(super) fn android(token: &str) -> Value {
     json!({"provider": "fcm", "token": token})
 }
 
-/// Fits a Web Push or an APNs push of this message.
+/// Returns a predicate that matches a Web Push or APNs notification for the message `seq`.
 pub(super) fn of_seq(seq: u64) -> impl Fn(&Value) -> bool {
     move |push| push["payload"]["seq"] == seq
 }

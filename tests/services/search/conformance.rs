@@ -1,4 +1,4 @@
-//! The answers that every engine must give, through the public interface.
+//! Conformance tests that every search engine must pass, through the public API.
 
 use futures_util::future::join_all;
 use hearth_stories::mesh::Mesh;
@@ -21,7 +21,7 @@ const TEXTS: [&str; 10] = [
     "foxtrot OR tango",
 ];
 
-/// Each query with its hits, as indexes of [`TEXTS`].
+/// Queries and their expected hits, as indexes into [`TEXTS`].
 const CASES: [(&str, &[usize]); 26] = [
     ("FOX", &[3, 2, 1, 0]),
     ("runs", &[3, 1]),
@@ -110,7 +110,7 @@ async fn filters_and_pages(ann: &User, bob: &User) {
     bob.finds(&format!("tea&after_ms={ts_ms}"), &["tea 3"]).await;
     bob.finds(&format!("tea&before_ms=0&after_ms={}", u64::MAX), &[]).await;
 
-    // Sent at once, so that some share a millisecond.
+    // Send concurrently, so that some messages have the same timestamp.
     let first = bob.say(&group, "page first").await["ts_ms"].as_u64().unwrap();
     let texts: Vec<_> =
         (0..23).map(|n| format!("{} {n}", ["page", "pages", "a page"][n % 3])).collect();
@@ -130,7 +130,8 @@ async fn filters_and_pages(ann: &User, bob: &User) {
         }
         assert_eq!(cursor, "");
     }
-    // The engine itself must filter: a page of one hit gives up after eight wrong ranks.
+    // The engine itself has to apply the filter, because a query for one hit gives up after eight
+    // non-matching results.
     bob.finds("page&limit=1&sender=bob", &["page first"]).await;
     bob.finds(&format!("page&limit=1&before_ms={}", first + 1), &["page first"]).await;
     bob.must("PUT", "/v1/blocks/ann", Value::Null).await;
@@ -139,7 +140,8 @@ async fn filters_and_pages(ann: &User, bob: &User) {
     bob.finds("tea", &["tea 3", "tea 2", "tea 1"]).await;
 }
 
-/// Old words are gone with the ack, whatever the index says.
+/// Checks that old text is not found once an edit or deletion is acknowledged, even if the index
+/// lags.
 async fn revisions(ann: &User) {
     let group = ann.group(&[]).await;
     let (first, second) = (ann.say(&group, "apple 1").await, ann.say(&group, "apple 2").await);
@@ -199,7 +201,11 @@ async fn rebuild(admin: &User, ann: &User, engine: &str) {
     assert_eq!(before["engine"], engine);
     assert_eq!([order(ann).await, order(admin).await, order(admin).await], [403, 202, 429]);
     eventually("a new generation", || async {
-        assert_eq!(snippets(&ann.page("pear").await), ["pear"], "queries go on");
+        assert_eq!(
+            snippets(&ann.page("pear").await),
+            ["pear"],
+            "queries keep working during the rebuild"
+        );
         (status().await["generation"] != before["generation"]).then_some(())
     })
     .await;

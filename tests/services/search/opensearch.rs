@@ -1,4 +1,4 @@
-//! One real OpenSearch node, from the jars that `opensearch/pom.xml` pins.
+//! A real single-node OpenSearch, run from the jars that `opensearch/pom.xml` pins.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -8,7 +8,7 @@ use hearth_stories::{HANG_TIMEOUT, eventually_within};
 use tempfile::TempDir;
 use test_cluster::{Reaper, maven};
 
-/// Killed when dropped.
+/// An OpenSearch process that is killed when dropped.
 pub(super) struct OpenSearch {
     pub(super) url: String,
     process: Child,
@@ -17,7 +17,8 @@ pub(super) struct OpenSearch {
 }
 
 impl OpenSearch {
-    /// None: it cannot run here; a line says so.
+    /// Starts the server. Returns `None` and reports a skipped test if it cannot run on this
+    /// machine.
     pub(super) async fn start() -> Option<Self> {
         if ["javac", "mvn"].iter().any(|it| Command::new(it).arg("-version").output().is_err()) {
             test_cluster::skip("tests on a real OpenSearch: install JDK 17 and Maven");

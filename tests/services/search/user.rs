@@ -1,7 +1,7 @@
-//! A user who talks and searches at one edge.
+//! A user who sends messages and searches at one edge.
 
 use hearth_stories::eventually;
-use hearth_stories::http::{self, Answer};
+use hearth_stories::http::{self, HttpResponse};
 use hearth_stories::mesh::Mesh;
 use serde_json::{Value, json};
 
@@ -15,12 +15,12 @@ impl User {
         Self { edge: mesh.edge(region), token: mesh.token_of(tenant, name) }
     }
 
-    pub(super) async fn ask(&self, method: &str, path: &str, body: &Value) -> Answer {
+    pub(super) async fn ask(&self, method: &str, path: &str, body: &Value) -> HttpResponse {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         http::request(method, &self.edge, path, Some(&self.token), body).await.unwrap()
     }
 
-    /// Repeats a request that is refused for now.
+    /// Sends a request that must succeed, and retries on 503.
     pub(super) async fn must(&self, method: &str, path: &str, body: Value) -> Value {
         let ask =
             || async { Some(self.ask(method, path, &body).await).filter(|it| it.status != 503) };
@@ -37,7 +37,8 @@ impl User {
         self.create("/v1/groups", json!({"name": "talk", "members": members})).await
     }
 
-    /// Returns the ack once its millisecond has passed: the next message is newer.
+    /// Sends a message and returns its ack. Waits for the clock to advance, so that the next
+    /// message has a later timestamp.
     pub(super) async fn say(&self, to: &str, text: &str) -> Value {
         let now_ms = || std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
         let message = json!({"conversation_id": to, "client_msg_id": name(), "body": text});
@@ -58,16 +59,16 @@ impl User {
         self.must("DELETE", &format!("{path}?client_msg_id={}", name()), Value::Null).await;
     }
 
-    /// Further parameters follow the first `&`.
-    pub(super) async fn search(&self, q: &str) -> Answer {
+    /// Searches for `q`. Anything after the first `&` is passed as additional query parameters.
+    pub(super) async fn search(&self, q: &str) -> HttpResponse {
         let (q, rest) = q.split_at(q.find('&').unwrap_or(q.len()));
         let q: String = q.bytes().map(|byte| format!("%{byte:02X}")).collect();
         http::get(&self.edge, &format!("/v1/search?q={q}{rest}"), &self.token).await
     }
 
-    /// The first complete answer.
+    /// Repeats a search until the response is marked complete.
     pub(super) async fn page(&self, q: &str) -> Value {
-        eventually(&format!("a complete answer to {q}"), || async {
+        eventually(&format!("a complete response for {q}"), || async {
             let answer = self.search(q).await;
             assert!([200, 503].contains(&answer.status), "{q}: {}", answer.body);
             (answer.body["complete"] == true).then_some(answer.body)
@@ -75,7 +76,8 @@ impl User {
         .await
     }
 
-    /// Waits for these hits, in this order. Any other hit fails at once.
+    /// Waits until a search returns exactly `wanted`, in this order. Fails immediately on any other
+    /// hit.
     pub(super) async fn finds(&self, q: &str, wanted: &[&str]) -> Value {
         eventually(&format!("{wanted:?} for {q}"), || async {
             let page = self.page(q).await;

@@ -1,8 +1,9 @@
-//! `cargo run -p hearth-stories --bin soak -- --minutes 30`: a deployment of real processes over a
-//! real Cassandra cluster, people who talk, and faults drawn from a seed. Exit code 0 only if
-//! nothing was lost, doubled or reordered.
+//! Soak test: `cargo run -p hearth-stories --bin soak -- --minutes 30`.
+//!
+//! Runs a deployment of real processes on a real Cassandra cluster under load, and injects random
+//! faults from a seed. Exits with code 0 only if no message was lost, duplicated or reordered.
 
-#![allow(clippy::print_stdout, reason = "a program that people run by hand")]
+#![allow(clippy::print_stdout, reason = "a command-line tool that is run manually")]
 
 use std::time::Duration;
 
@@ -10,13 +11,13 @@ use clap::Parser;
 use hearth_stories::deployment::Deployment;
 use hearth_stories::soak::{self, Until};
 
-/// Kills, pauses and cuts real nodes while people talk, and checks what they saw
+/// Kill, pause and partition real nodes under load, and check what the clients observed
 #[derive(Parser, Debug)]
 struct Args {
-    /// How long
+    /// Duration of the run
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=10_080))]
     minutes: u64,
-    /// Of the faults [default: a fresh one, printed]
+    /// Seed for the faults [default: random, printed at the start]
     #[arg(long)]
     seed: Option<u64>,
 }
@@ -26,11 +27,12 @@ async fn main() {
     let args = Args::parse();
     let seed = args.seed.unwrap_or_else(rand::random);
     println!("seed {seed}");
-    let Some(deployment) = tokio::task::spawn_blocking(Deployment::start).await.expect("it starts")
+    let Some(deployment) =
+        tokio::task::spawn_blocking(Deployment::start).await.expect("startup must not panic")
     else {
         std::process::exit(2);
     };
-    deployment.mend().await;
+    deployment.repair().await;
     let (done, outcome) =
         soak::run(&deployment, seed, Until::Elapsed(Duration::from_secs(args.minutes * 60))).await;
     println!("seed {seed}: {done}\n{outcome}");

@@ -1,12 +1,13 @@
-//! One node of a deployment: its folder, its process, and what it says of itself.
+//! One node of a deployment: its directory, its process and its admin endpoint.
 
 use std::fs::{self, File, OpenOptions};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use test_cluster::{Hosts, Reaper};
 
@@ -20,20 +21,20 @@ use wire::version::Feature;
 const MESH_PORT: u16 = 7400;
 const EDGE_PORT: u16 = 8080;
 const ADMIN_PORT: u16 = 9400;
-/// A node that says nothing for so long is paused, or cut off.
+/// A node that does not respond within this time is assumed to be paused or partitioned.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Lines of a log that are shown when something went wrong.
+/// Number of log lines to print on failure.
 const SHOWN_LINES: usize = 30;
 
-/// A node, which may be dead.
+/// A node, which may or may not be running.
 #[derive(Debug)]
 pub struct Node {
-    /// As operators write it: `eu-west/core/1`.
+    /// The name used in configuration files, such as `eu-west/core/1`.
     pub name: String,
-    /// From 1.
+    /// Region number, starting at 1.
     pub region: usize,
     pub role: NodeRole,
-    /// The last part of its name, and of its address.
+    /// The last component of the node's name and of its IP address.
     pub n: u8,
     address: IpAddr,
     home: PathBuf,
@@ -66,7 +67,7 @@ impl Node {
         }
     }
 
-    /// As logs and shards write it: `r1/core/1`.
+    /// Returns the id used in logs and shard status, such as `r1/core/1`.
     #[must_use]
     pub fn id(&self) -> String {
         let kind = kind(self.role);
@@ -77,13 +78,13 @@ impl Node {
         &self.home
     }
 
-    /// Its config file.
+    /// Returns the path of the node's configuration file.
     #[must_use]
     pub fn config(&self) -> PathBuf {
         self.home.join("config.toml")
     }
 
-    /// Its part of nodes.toml.
+    /// Returns the node's entry in `nodes.toml`.
     pub(super) fn entry(&self) -> String {
         let mesh = SocketAddr::new(self.address, MESH_PORT);
         let entry = format!("[[node]]\nid = {:?}\nmesh = \"{mesh}\"\n", self.name);
@@ -94,7 +95,7 @@ impl Node {
         }
     }
 
-    /// Writes its config file. Its certificate is there already.
+    /// Writes the node's configuration file. Its certificate must already exist.
     pub(super) fn configure(&self, store: &str) {
         let at = |port| SocketAddr::new(self.address, port);
         let own = match self.role {
@@ -114,16 +115,17 @@ impl Node {
             at(MESH_PORT),
             at(ADMIN_PORT)
         );
-        fs::write(self.config(), config).expect("the folder can be written");
+        fs::write(self.config(), config).expect("the directory is writable");
     }
 
-    /// Sets the features that the node withholds after its next start, as an older program.
+    /// Sets the features that the node withholds after its next start, to simulate an older
+    /// version.
     ///
     /// # Panics
-    /// When its config cannot be written.
+    /// Panics if the configuration file cannot be written.
     pub fn withhold(&self, features: &[Feature]) {
         let names: Vec<_> = features.iter().map(|feature| feature.name()).collect();
-        let config = fs::read_to_string(self.config()).expect("it was configured");
+        let config = fs::read_to_string(self.config()).expect("the configuration file exists");
         let lines = config.lines().filter(|line| !line.starts_with("withhold_features ="));
         let config: Vec<String> = lines
             .map(|line| {
@@ -134,33 +136,34 @@ impl Node {
                 }
             })
             .collect();
-        fs::write(self.config(), config.join("\n") + "\n").expect("the folder can be written");
+        fs::write(self.config(), config.join("\n") + "\n").expect("the directory is writable");
     }
 
-    /// The URL of an edge for clients.
+    /// Returns the client-facing URL of an edge.
     #[must_use]
     pub fn url(&self) -> String {
         format!("http://{}", SocketAddr::new(self.address, EDGE_PORT))
     }
 
-    /// The address of the admin endpoint.
+    /// Returns the URL of the admin endpoint.
     #[must_use]
     pub fn admin(&self) -> String {
         format!("http://{}", SocketAddr::new(self.address, ADMIN_PORT))
     }
 
-    /// The status that the node reports.
+    /// Fetches the node's status.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if the node does not respond.
     pub async fn status(&self) -> Result<Value, String> {
         let admin = self.admin();
         let asked = http::request("GET", &admin, "/status", None, "");
         let answer = tokio::time::timeout(STATUS_TIMEOUT, asked).await;
-        answer.map_err(|_| "it is silent".to_owned())?.map(|answer| answer.body)
+        answer.map_err(|_| "the status request timed out".to_owned())?.map(|answer| answer.body)
     }
 
-    /// Its metrics, as Prometheus reads them; nothing while it does not answer.
+    /// Fetches the node's metrics in Prometheus format. Returns an empty string if the node does
+    /// not respond.
     pub async fn metrics(&self) -> String {
         let admin = self.admin();
         let asked = http::request("GET", &admin, "/metrics", None, "");
@@ -169,17 +172,17 @@ impl Node {
         metrics.as_ref().and_then(Value::as_str).unwrap_or_default().to_owned()
     }
 
-    /// Starts it on what it has.
+    /// Starts the node with its existing files.
     ///
     /// # Panics
-    /// When it lives.
+    /// Panics if the node is already running.
     pub fn start(&self) {
         let kind = kind(self.role);
         let log = OpenOptions::new()
             .create(true)
             .append(true)
             .open(self.log_file())
-            .expect("the folder can be written");
+            .expect("the directory is writable");
         let mut command = self.hosts.command(self.region, hearth());
         command.arg(kind).arg("--config").arg(self.config());
         let process = command
@@ -189,10 +192,10 @@ impl Node {
             .spawn()
             .expect("hearth starts");
         self.reaper.process(process.id());
-        assert!(self.process().replace(process).is_none(), "{} lives already", self.name);
+        assert!(self.process().replace(process).is_none(), "{} is already running", self.name);
     }
 
-    /// Whether it runs, or is paused.
+    /// Returns whether the process exists. A paused process counts as alive.
     #[must_use]
     pub fn is_alive(&self) -> bool {
         let mut process = self.process();
@@ -205,43 +208,43 @@ impl Node {
         false
     }
 
-    /// SIGKILL, and waits for its end.
+    /// Sends SIGKILL and waits for the process to exit.
     ///
     /// # Panics
-    /// When it is dead.
+    /// Panics if the node is not running.
     pub fn kill(&self) {
         let mut process = self.process().take().unwrap_or_else(|| panic!("{} is dead", self.name));
-        process.kill().expect("a signal");
-        process.wait().expect("its end");
+        process.kill().expect("failed to kill the process");
+        process.wait().expect("failed to wait for the process");
         self.reaper.gone(process.id());
     }
 
-    /// SIGTERM, and waits until it has ended in order.
+    /// Sends SIGTERM and waits for a graceful shutdown.
     ///
     /// # Panics
-    /// When it is dead, or ends otherwise.
+    /// Panics if the node is not running, or if it exits with an error.
     pub fn end(&self) {
         self.signal("TERM");
         let mut process = self.process().take().unwrap_or_else(|| panic!("{} is dead", self.name));
-        let status = process.wait().expect("its end");
+        let status = process.wait().expect("failed to wait for the process");
         self.reaper.gone(process.id());
-        assert!(status.success(), "{} ended with {status}:\n{}", self.name, self.end_of_log());
+        assert!(status.success(), "{} exited with {status}:\n{}", self.name, self.end_of_log());
     }
 
-    /// SIGSTOP: it holds its sockets and answers nothing.
+    /// Sends SIGSTOP. The node keeps its sockets open but stops responding.
     ///
     /// # Panics
-    /// When it is dead.
+    /// Panics if the node is not running.
     pub fn pause(&self) {
         self.signal("STOP");
     }
 
-    /// SIGHUP: it reads its files again.
+    /// Sends SIGHUP, which makes the node reload its files.
     pub fn reload(&self) {
         self.signal("HUP");
     }
 
-    /// SIGCONT, if it lives.
+    /// Sends SIGCONT if the process exists.
     pub fn wake(&self) {
         if self.is_alive() {
             self.signal("CONT");
@@ -255,37 +258,41 @@ impl Node {
             .map(Child::id)
             .unwrap_or_else(|| panic!("{} is dead", self.name));
         let status = Command::new("kill").arg(format!("-{name}")).arg(pid.to_string()).status();
-        assert!(status.is_ok_and(|status| status.success()), "SIG{name} to {}", self.name);
+        assert!(
+            status.is_ok_and(|status| status.success()),
+            "failed to send SIG{name} to {}",
+            self.name
+        );
     }
 
-    /// Seconds that its process has spent on processors since it started.
+    /// Returns the CPU time that the process has used, in seconds.
     ///
     /// # Panics
-    /// When it is dead.
+    /// Panics if the node is not running.
     #[must_use]
     pub fn cpu_seconds(&self) -> f64 {
-        // /proc counts in hundredths of a second on all that Linux runs on.
+        // /proc reports times in hundredths of a second on all Linux platforms.
         const TICKS: f64 = 100.0;
         let pid = self
             .process()
             .as_ref()
             .map(Child::id)
             .unwrap_or_else(|| panic!("{} is dead", self.name));
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).expect("it lives");
-        // After the name, which may hold anything.
+        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).expect("the process is running");
+        // Skip the process name, which may contain any character.
         let fields: Vec<&str> =
             stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
         let ticks = |n: usize| fields[n].parse::<u32>().expect("a number");
         f64::from(ticks(11) + ticks(12)) / TICKS
     }
 
-    /// A place in its log: now.
+    /// Returns the current end offset of the node's log.
     #[must_use]
     pub fn log_mark(&self) -> u64 {
         File::open(self.log_file()).and_then(|file| file.metadata()).map_or(0, |file| file.len())
     }
 
-    /// The lines that it has logged since, as they are: a JSON object each.
+    /// Returns the log entries after the offset `mark`, as JSON objects.
     #[must_use]
     pub fn logged_since(&self, mark: u64) -> Vec<Value> {
         let log = fs::read(self.log_file()).unwrap_or_default();
@@ -296,7 +303,7 @@ impl Node {
             .collect()
     }
 
-    /// The end of its log, for failures.
+    /// Returns the last lines of the log, for failure messages.
     #[must_use]
     pub fn end_of_log(&self) -> String {
         let log = fs::read_to_string(self.log_file()).unwrap_or_default();
@@ -309,7 +316,7 @@ impl Node {
     }
 
     fn process(&self) -> MutexGuard<'_, Option<Child>> {
-        self.process.lock().unwrap_or_else(PoisonError::into_inner)
+        self.process.lock()
     }
 }
 

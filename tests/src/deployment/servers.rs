@@ -6,7 +6,7 @@ use tokio::sync::{Mutex, MutexGuard, OnceCell};
 
 use super::REGIONS;
 
-/// The cluster of this program, and the networks that it stands in.
+/// The shared Cassandra cluster, and the networks that it runs in.
 #[derive(Clone, Debug)]
 pub struct Servers {
     pub(super) cluster: Arc<Cluster>,
@@ -14,13 +14,13 @@ pub struct Servers {
     pub(super) reaper: Arc<Reaper>,
 }
 
-/// A test that has the cluster for itself.
-pub type Turn = MutexGuard<'static, ()>;
+/// Exclusive access to the cluster, for one test.
+pub type ClusterGuard = MutexGuard<'static, ()>;
 
 impl Servers {
-    /// The cluster of this program, whole, for one test at a time. None, with the reason on stderr,
-    /// when this machine cannot run one.
-    pub async fn whole() -> Option<(Arc<Cluster>, Turn)> {
+    /// Acquires exclusive access to the shared cluster, and restores it to health. Returns `None`
+    /// and prints the reason to stderr if this machine cannot run a cluster.
+    pub async fn healthy() -> Option<(Arc<Cluster>, ClusterGuard)> {
         let turn = turn().await;
         let servers = Self::shared().await?;
         tokio::task::spawn_blocking(move || {
@@ -28,17 +28,19 @@ impl Servers {
             Some((servers.cluster, turn))
         })
         .await
-        .expect("the servers answer")
+        .expect("the servers recover")
     }
 
-    /// The cluster of this program; the first test starts it.
+    /// Returns the shared cluster, starting it on first use.
     pub(super) async fn shared() -> Option<Self> {
         static SERVERS: OnceCell<Option<Servers>> = OnceCell::const_new();
-        let start = || async { tokio::task::spawn_blocking(Self::start).await.expect("it starts") };
+        let start = || async {
+            tokio::task::spawn_blocking(Self::start).await.expect("startup must not panic")
+        };
         SERVERS.get_or_init(start).await.clone()
     }
 
-    /// A new cluster. Blocks.
+    /// Starts a new cluster, blocking the thread.
     pub(super) fn start() -> Option<Self> {
         let reaper = Arc::new(Reaper::start());
         let hosts = Arc::new(Hosts::take(REGIONS.len(), &reaper));
@@ -46,7 +48,7 @@ impl Servers {
         Some(Self { cluster, hosts, reaper })
     }
 
-    /// Opens every way, starts the servers that are dead and wakes those that are paused. Blocks.
+    /// Heals all partitions, restarts dead servers and resumes paused ones. Blocks the thread.
     pub(super) fn heal(&self) {
         if self.hosts.has_namespaces() {
             for (a, b) in [(1, 2), (1, 3), (2, 3)] {
@@ -54,7 +56,7 @@ impl Servers {
                 self.hosts.heal(a, b, Network::Store);
             }
         }
-        for server in self.cluster.nodes.iter().filter(|server| server.is_ours()) {
+        for server in self.cluster.nodes.iter().filter(|server| server.is_managed()) {
             if server.pid().is_some() {
                 server.wake();
             } else {
@@ -65,13 +67,13 @@ impl Servers {
     }
 }
 
-/// Waits until no other test of this program has the cluster.
-pub(super) async fn turn() -> Turn {
+/// Waits until no other test in this binary is using the cluster.
+pub(super) async fn turn() -> ClusterGuard {
     static TURN: Mutex<()> = Mutex::const_new(());
     TURN.lock().await
 }
 
-/// For keyspaces that nobody has used yet, also in a cluster that others use.
+/// Returns an unused keyspace prefix, even on a cluster that is shared with other processes.
 #[must_use]
 pub fn fresh_prefix() -> String {
     static NEXT: AtomicU16 = AtomicU16::new(0);

@@ -1,4 +1,4 @@
-//! The takeover after a fault, read from the logs of the nodes.
+//! Reconstructs the takeover after a fault from the logs of the nodes.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -9,7 +9,7 @@ use time::format_description::well_known::Rfc3339;
 
 use super::{Deployment, Node};
 
-/// A moment, and how far each log was then.
+/// A point in time, with the length of each node's log at that time.
 #[derive(Debug)]
 pub struct Trace {
     began: SystemTime,
@@ -19,32 +19,33 @@ pub struct Trace {
 /// A takeover of a shard.
 #[derive(Clone, Debug)]
 pub struct Takeover {
-    /// The next owner: `us-east/core/1`.
+    /// Name of the new owner, such as `us-east/core/1`.
     pub by: String,
-    /// Until it believed the last of the dead to be down. None: it was not told so before it took
-    /// the shard.
+    /// Time until the new owner marked the last failed node as down. `None` if it took over without
+    /// detecting a failure.
     pub detected: Option<Duration>,
-    /// Until it had the shard.
+    /// Time until the takeover completed.
     pub took: Duration,
-    /// The part of it from the first request to the store to the last.
+    /// The part of the takeover between its first and last store request.
     pub claim: Duration,
 }
 
 impl Deployment {
-    /// From now on.
+    /// Starts a trace at the current time.
     #[must_use]
     pub fn trace(&self) -> Trace {
         Trace { began: SystemTime::now(), marks: self.nodes.iter().map(Node::log_mark).collect() }
     }
 
-    /// The first takeover of a shard since, after these nodes (`r1/core/1`) died or fell silent.
+    /// Returns the first takeover of `shard` since the trace started. `dead` lists the ids of the
+    /// failed or paused nodes, such as `r1/core/1`.
     #[must_use]
     pub fn takeover(&self, trace: &Trace, shard: &str, dead: &[String]) -> Option<Takeover> {
         let taken = self.nodes.iter().zip(&trace.marks).filter_map(|(node, &mark)| {
             let lines = node.logged_since(mark);
-            let at = lines
-                .iter()
-                .position(|line| line["message"] == "took the shard" && says_shard(line, shard))?;
+            let at = lines.iter().position(|line| {
+                line["message"] == "took over the shard" && mentions_shard(line, shard)
+            })?;
             let down = |line: &&Value| {
                 line["message"] == "node is down"
                     && line["peer"]
@@ -61,14 +62,15 @@ impl Deployment {
         taken.min_by_key(|takeover| takeover.took)
     }
 
-    /// Whether a node has logged since that it is a zombie for this shard.
+    /// Returns whether `node` has logged, since the trace started, that it was fenced off from
+    /// `shard`.
     #[must_use]
-    pub fn knew_itself_a_zombie(&self, trace: &Trace, node: &Node, shard: &str) -> bool {
+    pub fn has_logged_fencing(&self, trace: &Trace, node: &Node, shard: &str) -> bool {
         let at = self.nodes.iter().position(|known| known.name == node.name);
         let mark = at.and_then(|at| trace.marks.get(at)).copied().unwrap_or_default();
         let zombie = |line: &Value| {
             line["message"].as_str().is_some_and(|message| message.starts_with("fenced"))
-                && says_shard(line, shard)
+                && mentions_shard(line, shard)
         };
         node.logged_since(mark).iter().any(zombie)
     }
@@ -81,8 +83,9 @@ impl Trace {
     }
 }
 
-/// A line names its shard itself or by the span in which it stands.
-fn says_shard(line: &Value, shard: &str) -> bool {
+/// Returns whether a log entry refers to `shard`, in its own fields or in those of an enclosing
+/// span.
+fn mentions_shard(line: &Value, shard: &str) -> bool {
     let spans = line["spans"].as_array().into_iter().flatten().chain([&line["span"]]);
     line["shard"] == shard || spans.into_iter().any(|span| span["shard"] == shard)
 }
@@ -92,8 +95,8 @@ impl fmt::Display for Takeover {
         let Self { by, detected, took, claim } = self;
         match detected {
             Some(detected) => write!(f, "detected after {detected:.2?}, ")?,
-            None => f.write_str("not by detection, ")?,
+            None => f.write_str("no failure detected, ")?,
         }
-        write!(f, "taken by {by} after {took:.2?} (of that the claim {claim:.2?})")
+        write!(f, "taken over by {by} after {took:.2?} (claim: {claim:.2?})")
     }
 }

@@ -1,10 +1,10 @@
-//! Workers that join a running deployment for one story, as `docs/workers.md` tells operators.
+//! Adds workers to a running deployment for one test, following `docs/workers.md`.
 
 use std::fs;
 
 use super::{CORES, Deployment, Node, NodeRole};
 
-/// Dropped, they are killed, and the other nodes forget them.
+/// Two workers. Dropping this kills them and removes them from the other nodes' configuration.
 #[derive(Debug)]
 pub struct Workers<'a> {
     pub nodes: [Node; 2],
@@ -12,10 +12,10 @@ pub struct Workers<'a> {
 }
 
 impl Deployment {
-    /// Starts two workers in a region, with this services file.
+    /// Starts two workers in `region`, with `services` as the content of their services file.
     #[must_use]
     pub fn workers(&self, region: usize, services: &str) -> Workers<'_> {
-        fs::write(self.file("services.toml"), services).expect("the folder can be written");
+        fs::write(self.file("services.toml"), services).expect("the directory is writable");
         let nodes = [CORES + 2, CORES + 3].map(|n| {
             Node::new(&self.dir, &self.hosts, &self.servers.reaper, region, NodeRole::Worker, n)
         });
@@ -29,7 +29,7 @@ impl Deployment {
 
     fn announce(&self, workers: &[Node]) {
         let entries: String = self.nodes.iter().chain(workers).map(Node::entry).collect();
-        fs::write(self.file("nodes.toml"), entries).expect("the folder can be written");
+        fs::write(self.file("nodes.toml"), entries).expect("the directory is writable");
         self.nodes.iter().filter(|node| node.is_alive()).for_each(Node::reload);
     }
 }

@@ -1,20 +1,20 @@
-//! The record of everything that was sent, acknowledged and shown.
+//! Records all sends, acknowledgements and deliveries.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use checker::{Checker, Observed};
 use client::Event;
+use parking_lot::{Mutex, MutexGuard};
 use wire::client::event::MessagePayload;
 use wire::{ClientMsgId, ConversationId, Epoch, MessageId};
 
 use super::{Acked, Writer};
 
-const TROUBLES_MAX: usize = 30;
+const ERRORS_MAX: usize = 30;
 
-/// Epoch and seq.
-pub(super) type Place = (u64, u64);
+/// A message's epoch and seq.
+pub(super) type MessagePosition = (u64, u64);
 
 #[derive(Default)]
 pub(super) struct Ledger(Mutex<Inner>);
@@ -22,43 +22,43 @@ pub(super) struct Ledger(Mutex<Inner>);
 #[derive(Default)]
 pub(super) struct Inner {
     pub(super) checker: Checker,
-    /// The sender's id of each message. Live events do not carry it.
+    /// The `client_msg_id` of each message, because live events do not include it.
     pub(super) ids: HashMap<String, ClientMsgId>,
     pub(super) acks: Vec<Acked>,
-    pub(super) lanes: HashMap<u64, Wait>,
-    /// The last place in each group that was acknowledged or shown to anybody: epoch and seq.
-    pub(super) heads: HashMap<ConversationId, Place>,
-    /// The last that each watcher saw of it.
-    pub(super) seen: HashMap<(usize, ConversationId), Place>,
-    /// Messages that came back from a lost region.
+    pub(super) lanes: HashMap<u64, WriterState>,
+    /// The highest position in each group that was acknowledged or delivered to any client.
+    pub(super) heads: HashMap<ConversationId, MessagePosition>,
+    /// The last position that each watcher has received in each group.
+    pub(super) seen: HashMap<(usize, ConversationId), MessagePosition>,
+    /// Messages that were salvaged from a lost region.
     pub(super) recovered: HashSet<String>,
-    /// When each message was acknowledged first, by its shard's clock.
+    /// The timestamp in each message's first acknowledgement, from its shard's clock.
     pub(super) acked_ms: HashMap<String, u64>,
     pub(super) reconnects: u64,
-    pub(super) troubles: Vec<String>,
+    pub(super) errors: Vec<String>,
 }
 
 /// The state of one writer.
-pub(super) struct Wait {
+pub(super) struct WriterState {
     pub(super) home: usize,
-    /// When the last message that was acknowledged was sent.
+    /// Send time of the most recently acknowledged message.
     pub(super) sent_last_acked: Option<Instant>,
 }
 
 impl Inner {
-    pub(super) fn reaches(&mut self, conversation: ConversationId, place: Place) {
+    pub(super) fn reaches(&mut self, conversation: ConversationId, place: MessagePosition) {
         let head = self.heads.entry(conversation).or_default();
         *head = place.max(*head);
     }
 
-    pub(super) fn waits(&self, home: usize) -> impl Iterator<Item = &Wait> {
+    pub(super) fn waits(&self, home: usize) -> impl Iterator<Item = &WriterState> {
         self.lanes.values().filter(move |wait| wait.home == home)
     }
 }
 
 impl Ledger {
     pub(super) fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn sending(&self, writer: &Writer, id: &ClientMsgId, body: &str) -> Instant {
@@ -111,26 +111,26 @@ impl Ledger {
         }
     }
 
-    pub(super) fn heard(&self, who: &str, event: &Event) {
+    pub(super) fn record_event(&self, who: &str, event: &Event) {
         match event {
             Event::Disconnected { why } => {
                 self.lock().reconnects += 1;
-                self.trouble(format!("{who}: {why}"));
+                self.record_error(format!("{who}: {why}"));
             }
             Event::Error(error) => {
-                self.trouble(format!("{who}: {}: {}", error.code, error.message))
+                self.record_error(format!("{who}: {}: {}", error.code, error.message))
             }
-            Event::Closed { why } => self.trouble(format!("{who} was shut out: {why}")),
+            Event::Closed { why } => self.record_error(format!("{who} was closed: {why}")),
             _ => {}
         }
     }
 
-    pub(super) fn trouble(&self, what: String) {
+    pub(super) fn record_error(&self, what: String) {
         let mut inner = self.lock();
-        // The last ones tell most.
-        if inner.troubles.len() == TROUBLES_MAX {
-            inner.troubles.remove(0);
+        // Keep the most recent errors, which are the most informative.
+        if inner.errors.len() == ERRORS_MAX {
+            inner.errors.remove(0);
         }
-        inner.troubles.push(what);
+        inner.errors.push(what);
     }
 }

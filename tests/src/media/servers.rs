@@ -1,6 +1,6 @@
-//! Real servers for the media stories: S3Proxy, which checks signatures, and clamd.
+//! Real servers for the media tests: S3Proxy, which verifies signatures, and clamd.
 
-#![allow(clippy::disallowed_types, reason = "the processes are real, and so are their ports")]
+#![allow(clippy::disallowed_types, reason = "the servers are real processes with real ports")]
 
 use std::fs;
 use std::net::{TcpListener, TcpStream};
@@ -13,10 +13,11 @@ use test_cluster::{Reaper, skip};
 use crate::{HANG_TIMEOUT, eventually_within};
 
 const S3PROXY_VERSION: &str = "2.6.0";
-/// The only signature that the scanner knows. It is harmless, so no other scanner minds this file.
+/// The only signature in the scanner's database. It is a made-up string, so other virus scanners do
+/// not flag this file.
 pub const VIRUS: &[u8] = b"hearth-story-virus-5d1c";
 
-/// Killed when dropped.
+/// A server process that is killed when dropped.
 pub struct Server {
     pub port: u16,
     dir: TempDir,
@@ -25,7 +26,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// S3 with these buckets. None: this machine cannot run it.
+    /// Starts an S3 server with these buckets. Returns `None` if this machine cannot run it.
     pub async fn s3(buckets: &[&str]) -> Option<Self> {
         let jar = s3proxy_jar()?;
         let command = |dir: &Path, port| {
@@ -47,7 +48,7 @@ impl Server {
         Some(Self::start(command).await)
     }
 
-    /// It finds [`VIRUS`]. None: this machine cannot run it.
+    /// Starts a clamd that detects [`VIRUS`]. Returns `None` if this machine cannot run it.
     pub async fn clamd() -> Option<Self> {
         let program = ["clamd", "/usr/sbin/clamd"].into_iter().find(|program| exists(program));
         let Some(program) = program else {
@@ -71,7 +72,8 @@ impl Server {
     }
 
     async fn start(command: impl Fn(&Path, u16) -> Command) -> Self {
-        // Below the ephemeral ports, so no connection takes it while the server starts.
+        // Pick a port below the ephemeral range, so that no outgoing connection takes it while the
+        // server starts.
         let mut ports = std::iter::repeat_with(|| rand::random_range(12_000..15_000));
         let port = ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).unwrap();
         let (dir, reaper) = (tempfile::tempdir().unwrap(), Reaper::start());
@@ -81,7 +83,7 @@ impl Server {
         command.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output);
         let mut server = Self { port, dir, process: command.spawn().unwrap(), reaper };
         server.reaper.process(server.process.id());
-        eventually_within(3 * HANG_TIMEOUT, "the server listens", || {
+        eventually_within(3 * HANG_TIMEOUT, "the server to listen", || {
             assert!(server.process.try_wait().unwrap().is_none(), "{:?}", fs::read_to_string(&log));
             std::future::ready(TcpStream::connect(("127.0.0.1", port)).ok())
         })
@@ -89,13 +91,13 @@ impl Server {
         server
     }
 
-    /// Where S3 keeps the objects of a bucket.
+    /// Returns the directory in which the S3 server stores a bucket's objects.
     #[must_use]
     pub fn bucket_dir(&self, bucket: &str) -> PathBuf {
         self.dir.path().join("data").join(bucket)
     }
 
-    /// The entry of `services.toml` for a bucket.
+    /// Returns the `services.toml` entry for a bucket.
     #[must_use]
     pub fn bucket_config(&self, zone: &str, region: &str, bucket: &str) -> String {
         format!(
@@ -120,7 +122,7 @@ fn exists(program: &str) -> bool {
     Command::new(program).arg("--version").output().is_ok()
 }
 
-/// Maven fetches it once.
+/// Returns the path of the S3Proxy jar, downloading it with Maven on first use.
 fn s3proxy_jar() -> Option<PathBuf> {
     let cache = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/s3proxy");
     let name = format!("s3proxy-{S3PROXY_VERSION}-jar-with-dependencies.jar");

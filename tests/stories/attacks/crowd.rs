@@ -1,4 +1,4 @@
-//! Honest users who talk, each in a conversation of their own.
+//! Legitimate users, each of whom sends messages in a separate conversation.
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
@@ -6,36 +6,36 @@ use std::time::{Duration, Instant};
 use futures_util::future::try_join_all;
 use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
-use hearth_stories::socket::{Got, Socket};
+use hearth_stories::socket::{Received, Socket};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::group;
 
 const USERS: usize = 5;
-/// Messages of each user for one measurement, unless `HEARTH_HONEST_MESSAGES` names more.
+/// Number of messages per user and measurement. `HEARTH_HONEST_MESSAGES` overrides it.
 const MESSAGES: usize = 80;
-/// Between two of them: a user may send twenty a second.
+/// Pause between two messages, to stay below the limit of twenty per second.
 const PAUSE: Duration = Duration::from_millis(55);
 
-/// Of the honest users' sockets and timers. In the attackers' runtime they would wait for the
-/// attackers' own work, and that would count against the mesh.
+/// A separate runtime for the legitimate users' sockets and timers. On the attackers' runtime they
+/// would be delayed by the attackers' tasks, and that delay would be attributed to the mesh.
 static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap());
 
-pub(super) struct Crowd {
+pub(super) struct LegitimateUsers {
     edge: String,
-    users: Vec<Honest>,
+    users: Vec<LegitimateUser>,
 }
 
-struct Honest {
+struct LegitimateUser {
     token: String,
     socket: Socket,
     conversation: String,
     sent: usize,
 }
 
-/// From sending a message to its ack.
-pub(super) struct Times {
+/// Latency from sending a message to receiving its ack.
+pub(super) struct Latencies {
     pub(super) p50: Duration,
     pub(super) p99: Duration,
     pub(super) max: Duration,
@@ -45,7 +45,7 @@ fn name(n: usize) -> String {
     format!("honest-{n}")
 }
 
-impl Crowd {
+impl LegitimateUsers {
     pub(super) async fn arrive(mesh: &Mesh, edge: &str) -> Self {
         let mut users = Vec::new();
         for n in 0..USERS {
@@ -54,19 +54,20 @@ impl Crowd {
             let (at, shown) = (edge.to_owned(), token.clone());
             let socket = RUNTIME.spawn(async move { Socket::session(&at, &shown).await });
             let socket = socket.await.unwrap();
-            users.push(Honest { token, socket, conversation, sent: 0 });
+            users.push(LegitimateUser { token, socket, conversation, sent: 0 });
         }
         Self { edge: edge.to_owned(), users }
     }
 
-    /// Their user ids.
+    /// Returns the user ids.
     pub(super) fn names(&self) -> Vec<String> {
         (0..self.users.len()).map(name).collect()
     }
 
-    /// All of them send, and nobody is refused.
-    pub(super) async fn talk(&mut self) -> Times {
-        // In step with each other they would all meet the same stall, and p99 would be the maximum.
+    /// Sends messages from all users, and asserts that none is rejected.
+    pub(super) async fn talk(&mut self) -> Latencies {
+        // Stagger the users. In lockstep they would all hit the same stall, and p99 would equal the
+        // maximum.
         let talks = self.users.drain(..).zip(0..).map(|(mut user, n)| {
             RUNTIME.spawn(async move {
                 tokio::time::sleep(PAUSE * n / USERS as u32).await;
@@ -80,10 +81,11 @@ impl Crowd {
         }
         times.sort_unstable();
         let at = |percent: usize| times[(times.len() * percent / 100).min(times.len() - 1)];
-        Times { p50: at(50), p99: at(99), max: at(100) }
+        Latencies { p50: at(50), p99: at(99), max: at(100) }
     }
 
-    /// Somebody new comes in, and everything that was said is there, once and in order.
+    /// Asserts, over new connections, that the history contains every message exactly once and in
+    /// order.
     pub(super) async fn has_lost_nothing(&self) {
         for user in &self.users {
             let messages = http::history(&self.edge, &user.conversation, &user.token).await;
@@ -94,7 +96,7 @@ impl Crowd {
     }
 }
 
-impl Honest {
+impl LegitimateUser {
     async fn talk(&mut self) -> Vec<Duration> {
         let asked = std::env::var("HEARTH_HONEST_MESSAGES").map(|count| count.parse().unwrap());
         let mut times = Vec::new();
@@ -105,12 +107,14 @@ impl Honest {
             self.socket.send_message(&self.conversation, &id, &body).await.unwrap();
             loop {
                 match self.socket.next().await {
-                    Got::Frame(frame) if frame["re"] == id => {
+                    Received::Frame(frame) if frame["re"] == id => {
                         assert_eq!(frame["type"], "message.ack", "{frame}");
                         break;
                     }
-                    Got::Frame(_) => {}
-                    Got::Closed(code) => panic!("an honest user is thrown out: {code:?}"),
+                    Received::Frame(_) => {}
+                    Received::Closed(code) => {
+                        panic!("a legitimate user was disconnected: {code:?}")
+                    }
                 }
             }
             times.push(begun.elapsed());

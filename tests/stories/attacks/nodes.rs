@@ -1,7 +1,7 @@
-//! Strangers between the nodes: some without a certificate, some with one of this mesh's own
-//! authority, for nodes that no world names.
+//! Attacks on the ports between nodes. Some attackers have no valid certificate. Others have a
+//! certificate from the mesh's own CA, for a node that is not in the world.
 
-#![expect(clippy::disallowed_types, reason = "a stranger brings a socket of its own")]
+#![expect(clippy::disallowed_types, reason = "the unauthenticated client uses its own socket")]
 
 use std::fs;
 use std::net::{SocketAddr, UdpSocket};
@@ -15,16 +15,17 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 use wire::NodeId;
 
-use super::crowd::Crowd;
+use super::crowd::LegitimateUsers;
 use super::{ALONE, beside, every, target};
 
-/// First packets that each node gets in a second, from so many addresses.
+/// Number of QUIC Initial packets sent to each node per second, spread over `ADDRESSES` source
+/// addresses.
 const FIRST_PACKETS: u32 = 400;
 const ADDRESSES: u8 = 50;
-/// Nodes that dial all others without end.
+/// Number of rogue nodes that continuously dial all real nodes.
 const ROGUES: u32 = 8;
 
-/// The nodes of a mesh, and where they listen for each other.
+/// Returns the id and mesh address of each node.
 fn nodes(mesh: &Mesh) -> Vec<(NodeId, SocketAddr)> {
     let ports = fs::read(mesh.dir().join("ports.json")).unwrap();
     let ports: Value = serde_json::from_slice(&ports).unwrap();
@@ -33,7 +34,7 @@ fn nodes(mesh: &Mesh) -> Vec<(NodeId, SocketAddr)> {
     ports.map(|(node, port)| (node.parse().unwrap(), address(port).into())).collect()
 }
 
-/// Nodes of this authority that dial everybody.
+/// Starts rogue nodes with certificates from `ca`, which dial all `peers`.
 fn rogues(ca: &MeshCa, peers: &[(NodeId, SocketAddr)]) -> Vec<mesh::Mesh> {
     let start = |n: u32| {
         let node: NodeId = format!("r1/edge/{}", 90 + n).parse().unwrap();
@@ -52,7 +53,7 @@ async fn dial(rogues: Vec<mesh::Mesh>) {
     std::future::pending().await
 }
 
-/// What a node sends first to one that it does not know.
+/// Captures the first packet that a node sends to a new peer.
 async fn first_packet(peer: &NodeId) -> Vec<u8> {
     let listener = UdpSocket::bind("127.0.0.1:0").unwrap();
     listener.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
@@ -82,13 +83,13 @@ async fn flood(packet: Vec<u8>, nodes: Vec<(NodeId, SocketAddr)>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "soak: attacks"]
-async fn honest_users_are_served_beside_nodes_that_nobody_lets_in() {
+async fn legitimate_users_are_served_during_attacks_by_unauthorized_nodes() {
     let _alone = ALONE.lock().await;
     let (mesh, edge) = target();
-    let mut crowd = Crowd::arrive(&mesh, &edge).await;
+    let mut crowd = LegitimateUsers::arrive(&mesh, &edge).await;
     let nodes = nodes(&mesh);
     let packet = first_packet(&nodes[0].0).await;
-    beside(&mesh, &mut crowd, "400 first packets of QUIC a second to each node", async || {
+    beside(&mesh, &mut crowd, "400 QUIC Initial packets per second to each node", async || {
         let mut attackers = JoinSet::new();
         attackers.spawn(flood(packet, nodes.clone()));
         attackers.spawn(dial(rogues(&MeshCa::create().unwrap(), &nodes)));
@@ -98,7 +99,7 @@ async fn honest_users_are_served_beside_nodes_that_nobody_lets_in() {
     let keys = mesh.dir().join("keys");
     let read = |file| fs::read_to_string(keys.join(file)).unwrap();
     let stolen = MeshCa::load(&read("ca.pem"), &read("ca.key.pem")).unwrap();
-    beside(&mesh, &mut crowd, "certificates of the mesh for nodes that nobody names", async || {
+    beside(&mesh, &mut crowd, "valid mesh certificates for unknown nodes", async || {
         let mut attackers = JoinSet::new();
         attackers.spawn(dial(rogues(&stolen, &nodes)));
         attackers

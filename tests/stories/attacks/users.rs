@@ -1,4 +1,4 @@
-//! A user who asks for as much as they can get, and more.
+//! Attacks by an authenticated user who tries to exhaust the server's resources.
 
 use std::time::Duration;
 
@@ -8,16 +8,16 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 use tokio::task::JoinSet;
 
-use super::crowd::Crowd;
+use super::crowd::LegitimateUsers;
 use super::{ALONE, MEMORY_MAX, beside, beside_and_after, every, target};
 use crate::{group, make_group, text};
 
 const BODY_BYTES: usize = 15_000;
-/// Sessions of one user, of as many types of devices as that takes.
+/// Number of sessions of one user, spread over as many device types as necessary.
 const SESSIONS: usize = 200;
 const SESSIONS_PER_TYPE: usize = 10;
 
-/// Who attacks, and a conversation of theirs with 750 KB in it.
+/// The attacker, who has a conversation with 750 KB of history.
 #[derive(Clone)]
 struct Mallory {
     edge: String,
@@ -37,8 +37,9 @@ impl Mallory {
         Self { edge: edge.to_owned(), token, large }
     }
 
-    /// Asks 32 times for all of it, reads nothing, and comes again, once a second.
-    async fn leave_pages(self) {
+    /// Once per second, connects and requests the whole history 32 times without reading the
+    /// responses.
+    async fn request_unread_pages(self) {
         let request = format!(
             "GET /v1/conversations/{}/messages?limit=200 HTTP/1.1\r\nhost: edge\r\n\
              authorization: Bearer {}\r\n\r\n",
@@ -55,8 +56,8 @@ impl Mallory {
         }
     }
 
-    /// A session that asks for all of it ten times a second, and reads nothing.
-    async fn leave_syncs(self) {
+    /// Requests a full sync ten times per second without reading the responses.
+    async fn request_unread_syncs(self) {
         let sync = json!({"type": "sync", "payload": {"after": {self.large: 0}}});
         let mut turns = every(Duration::from_millis(100));
         loop {
@@ -68,7 +69,7 @@ impl Mallory {
         }
     }
 
-    /// A session on a device of this name.
+    /// Opens a session for the device `device`.
     async fn session(&self, device: &str) -> Socket {
         let device = json!({"device_id": device});
         let answer = http::post(&self.edge, "/v1/ws/token", &self.token, device).await;
@@ -76,8 +77,8 @@ impl Mallory {
         Socket::session(&self.edge, &text(&answer.body["token"])).await
     }
 
-    /// Sends a message of 15 KB twice a second, whatever is answered.
-    async fn be_greedy(self, mut socket: Socket, name: String) {
+    /// Sends a 15 KB message twice per second, ignoring the responses.
+    async fn flood_messages(self, mut socket: Socket, name: String) {
         let body = "x".repeat(BODY_BYTES);
         let mut turns = every(Duration::from_millis(500));
         for n in 0.. {
@@ -86,7 +87,7 @@ impl Mallory {
         }
     }
 
-    /// Makes groups with a thousand invented members each, ten a second.
+    /// Creates ten groups per second, each with a thousand nonexistent members.
     async fn invent_users(self) {
         let mut turns = every(Duration::from_millis(100));
         for group in 0.. {
@@ -97,7 +98,7 @@ impl Mallory {
         }
     }
 
-    /// Changes the role of a member twenty times a second.
+    /// Changes a member's role twenty times per second.
     async fn toggle_roles(self, group: String) {
         let path = format!("/v1/groups/{group}/members");
         let mut turns = every(Duration::from_millis(50));
@@ -111,20 +112,20 @@ impl Mallory {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "soak: attacks"]
-async fn honest_users_are_served_beside_a_greedy_one() {
+async fn legitimate_users_are_served_during_attacks_by_an_authenticated_user() {
     let _alone = ALONE.lock().await;
     let (mesh, edge) = target();
-    let mut crowd = Crowd::arrive(&mesh, &edge).await;
+    let mut crowd = LegitimateUsers::arrive(&mesh, &edge).await;
     let arrive = async |name: &str| Mallory::arrive(&edge, mesh.token(name)).await;
-    // Each attacks under a name of their own: what one may do is used up for a while.
+    // Each attack uses a different user, because it exhausts that user's limits for a while.
     let mallory = arrive("mallory-1").await;
-    beside(&mesh, &mut crowd, "pages of history that nobody reads", async || {
-        (0..60).map(|_| mallory.clone().leave_pages()).collect()
+    beside(&mesh, &mut crowd, "history pages that are never read", async || {
+        (0..60).map(|_| mallory.clone().request_unread_pages()).collect()
     })
     .await;
     let mallory = arrive("mallory-2").await;
-    beside(&mesh, &mut crowd, "syncs that nobody reads", async || {
-        (0..SESSIONS_PER_TYPE).map(|_| mallory.clone().leave_syncs()).collect()
+    beside(&mesh, &mut crowd, "syncs that are never read", async || {
+        (0..SESSIONS_PER_TYPE).map(|_| mallory.clone().request_unread_syncs()).collect()
     })
     .await;
     let mallory = arrive("mallory-3").await;
@@ -134,18 +135,18 @@ async fn honest_users_are_served_beside_a_greedy_one() {
             let kind = char::from(b'a' + u8::try_from(n / SESSIONS_PER_TYPE).unwrap());
             let name = format!("{kind}-{n}");
             let socket = mallory.session(&name).await;
-            sessions.spawn(mallory.clone().be_greedy(socket, name));
+            sessions.spawn(mallory.clone().flood_messages(socket, name));
         }
         sessions
     })
     .await;
     let mallory = arrive("mallory-4").await;
-    let what = "thousands of invented members";
+    let what = "thousands of nonexistent members";
     let before = beside_and_after(&mesh, &mut crowd, what, async || {
         [mallory.invent_users()].into_iter().collect()
     })
     .await;
-    // Cores keep the conversations that were used last, up to a bound of their own.
+    // Cores cache recently used conversations, up to their own limit.
     assert!(mesh.memory_bytes() < before + MEMORY_MAX, "{what} leave too much in memory");
     let mallory = arrive("mallory-5").await;
     let members: Vec<_> = (0..900).map(|n| format!("r-{n}")).chain(crowd.names()).collect();

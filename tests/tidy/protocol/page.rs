@@ -6,7 +6,7 @@ use crate::tree::read;
 const PAGE: &str = "docs/reference/protocol.md";
 
 #[test]
-fn the_page_speaks_of_every_frame_and_every_route() {
+fn the_page_documents_every_frame_and_every_route() {
     let page = read(PAGE).unwrap_or_default();
     let mut findings = Vec::new();
     let frames = frames::requests().into_iter().chain(frames::events().into_keys());

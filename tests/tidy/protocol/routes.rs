@@ -4,12 +4,12 @@ use syn::visit::{self, Visit};
 
 use crate::tree::{files, read};
 
-/// Whose routers face the outside: the edge's, and the admin endpoint that every node has.
+/// The sources of the externally reachable routers: the edge's, and every node's admin endpoint.
 const ROUTERS: &[&str] = &["edge/src/", "crates/admin/src/"];
 
 const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 
-/// `METHOD /path`, with parameters as `{}`, whatever they are called.
+/// Formats a route as `METHOD /path`, replacing each path parameter with `{}`.
 pub(super) fn route(method: &str, path: &str) -> String {
     let mut out = format!("{} ", method.to_uppercase());
     let mut inside = false;
@@ -22,7 +22,7 @@ pub(super) fn route(method: &str, path: &str) -> String {
     out
 }
 
-/// Every `.route("/path", get(…).post(…))` of the nodes, with its file.
+/// Collects every `.route("/path", get(…).post(…))` of the nodes, with its file.
 pub(super) fn offered() -> BTreeMap<String, String> {
     let mut routes = BTreeMap::new();
     for file in
@@ -62,8 +62,8 @@ impl<'ast> Visit<'ast> for Routes {
     }
 }
 
-/// The methods of `get(…)`, `routing::get(…)`, `get(…).post(…)`; what handles them is not looked
-/// at.
+/// Extracts the HTTP methods from `get(…)`, `routing::get(…)` or `get(…).post(…)`, ignoring the
+/// handlers.
 fn methods_of(expr: &syn::Expr, out: &mut Vec<String>) {
     let mut keep = |name: String| out.extend(METHODS.contains(&name.as_str()).then_some(name));
     match expr {

@@ -1,4 +1,4 @@
-//! The command line of the simulator.
+//! The simulator's command-line interface.
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use topology::World;
 
 use crate::show;
 
-/// Rehearse losses on virtual time: the production mesh, simulated, every run repeatable from its
+/// Simulate failures in the production mesh on virtual time; every run is reproducible from its
 /// seed
 #[derive(Parser)]
 #[command(name = "hearth sim", bin_name = "hearth sim", version)]
@@ -26,49 +26,49 @@ use crate::show;
 )]
 pub(crate) struct Cli {
     #[command(subcommand)]
-    verb: Verb,
+    verb: SimCommand,
 }
 
 #[derive(Subcommand)]
-enum Verb {
-    /// Run a scenario: a file, or the name of one that comes with hearth
+enum SimCommand {
+    /// Run a built-in scenario or a scenario file
     #[command(
         after_help = "Examples:\n  hearth sim run region-loss --seed 7 --report loss.html\n  hearth sim run my.toml --seeds 1..100 --jobs 2"
     )]
     Run(Run),
-    /// Run one seed again and print its events, message by message
+    /// Replay one seed and print a trace of every message
     #[command(
         after_help = "Examples:\n  hearth sim replay 7\n  hearth sim replay 7 --scenario region-loss"
     )]
     Replay(Replay),
-    /// Run drawn scenarios, each from its own seed, for some minutes
+    /// Run random scenarios, each generated from its own seed, for a given time
     #[command(after_help = "Example:\n  hearth sim explore --minutes 5")]
     Explore(Explore),
-    /// The scenarios that come with hearth
+    /// List the built-in scenarios
     #[command(after_help = "Example:\n  hearth sim list")]
     List,
 }
 
 #[derive(Args)]
 struct Run {
-    /// A file, or a name from `hearth sim list`
+    /// Path of a scenario file, or a name from `hearth sim list`
     scenario: String,
-    /// The one seed to run
+    /// Seed of the run
     #[arg(long, default_value_t = 1, conflicts_with = "seeds")]
     seed: u64,
-    /// Run all of these seeds, such as 1..100
+    /// Run every seed in this inclusive range, such as 1..100
     #[arg(long, value_name = "A..B", value_parser = seeds)]
     seeds: Option<RangeInclusive<u64>>,
-    /// Runs at once [default: one for each core]
+    /// Number of concurrent runs [default: number of CPU cores]
     #[arg(long)]
     jobs: Option<usize>,
-    /// Write a report that any browser opens
+    /// Write a self-contained HTML report to this file
     #[arg(long, value_name = "FILE.html")]
     report: Option<PathBuf>,
-    /// Print one JSON object for each run and nothing else on stdout
+    /// Print only one JSON object per run on stdout
     #[arg(long)]
     json: bool,
-    /// Break a step of the protocol on purpose: an invariant should then break
+    /// Break a protocol step on purpose, which should violate an invariant
     #[arg(long, hide = true)]
     mutant: Option<Mutant>,
 }
@@ -76,50 +76,50 @@ struct Run {
 #[derive(Args)]
 struct Replay {
     seed: u64,
-    /// The scenario [default: the one that the seed draws]
+    /// Scenario to replay [default: the random scenario generated from the seed]
     #[arg(long)]
     scenario: Option<String>,
-    /// Print only events with this: a part of a name, such as r1/core/1, ann, or a message's last
-    /// letters
+    /// Print only events that contain this text, such as r1/core/1, a user name or the end of a
+    /// message ID
     #[arg(long)]
     about: Option<String>,
-    /// Write a report that any browser opens
+    /// Write a self-contained HTML report to this file
     #[arg(long, value_name = "FILE.html")]
     report: Option<PathBuf>,
-    /// As for `run`
+    /// Break a protocol step on purpose, which should violate an invariant
     #[arg(long, hide = true)]
     mutant: Option<Mutant>,
 }
 
 #[derive(Args)]
 struct Explore {
-    /// Minutes to explore
+    /// Duration of the exploration in minutes
     #[arg(long)]
     minutes: f64,
-    /// The first seed; each run takes the next [default: from the clock]
+    /// First seed; later runs use consecutive seeds [default: derived from the current time]
     #[arg(long)]
     from: Option<u64>,
-    /// Runs at once [default: one for each core]
+    /// Number of concurrent runs [default: number of CPU cores]
     #[arg(long)]
     jobs: Option<usize>,
-    /// Print one JSON object for each run and nothing else on stdout
+    /// Print only one JSON object per run on stdout
     #[arg(long)]
     json: bool,
-    /// As for `run`
+    /// Break a protocol step on purpose, which should violate an invariant
     #[arg(long, hide = true)]
     mutant: Option<Mutant>,
 }
 
-/// Whether everything held.
+/// Runs the command and returns whether all invariants held.
 ///
 /// # Errors
-/// When something could not be run at all.
+/// Fails if the simulation cannot be run.
 pub(crate) fn run(cli: Cli) -> anyhow::Result<bool> {
     match cli.verb {
-        Verb::Run(options) => run_scenario(options),
-        Verb::Replay(options) => replay(&options),
-        Verb::Explore(options) => explore_drawn(&options),
-        Verb::List => {
+        SimCommand::Run(options) => run_scenario(options),
+        SimCommand::Replay(options) => replay(&options),
+        SimCommand::Explore(options) => explore_drawn(&options),
+        SimCommand::List => {
             for (name, _) in SHIPPED {
                 let about = shipped(name).map(|scenario| scenario.about).unwrap_or_default();
                 show::line(format_args!("{name:<20} {about}"));
@@ -135,7 +135,7 @@ fn run_scenario(options: Run) -> anyhow::Result<bool> {
     let command = |seed: u64| format!("hearth sim run {} --seed {seed}", options.scenario);
     if let Some(seeds) = options.seeds {
         if options.report.is_some() {
-            bail!("--report covers one run: use --seed instead of --seeds");
+            bail!("--report requires a single run: use --seed instead of --seeds");
         }
         let count = seeds.end().saturating_sub(*seeds.start()).saturating_add(1);
         let bar = show::seeds_bar(Some(count), options.json);
@@ -194,12 +194,13 @@ fn replay(options: &Replay) -> anyhow::Result<bool> {
 
 fn explore_drawn(options: &Explore) -> anyhow::Result<bool> {
     if !(options.minutes.is_finite() && options.minutes > 0.0) {
-        bail!("--minutes must be more than 0");
+        bail!("--minutes must be greater than 0");
     }
     let first = options.from.unwrap_or_else(by_the_clock);
     if !options.json {
         show::line(format_args!(
-            "seeds from {first}; to repeat: hearth sim explore --minutes {} --from {first}",
+            "starting at seed {first}; to repeat: hearth sim explore --minutes {} --from \
+             {first}",
             options.minutes
         ));
     }
@@ -218,7 +219,8 @@ fn explore_drawn(options: &Explore) -> anyhow::Result<bool> {
     Ok(tally.broken == 0)
 }
 
-/// A scenario by name or from a file; a world by name or from a file beside it.
+/// Loads a built-in scenario or a scenario file. The file's world is either built in or a path
+/// relative to the file.
 fn load(name: &str) -> anyhow::Result<Scenario> {
     if let Some(scenario) = shipped(name) {
         return Ok(scenario);
@@ -226,10 +228,7 @@ fn load(name: &str) -> anyhow::Result<Scenario> {
     let path = Path::new(name);
     let text = std::fs::read_to_string(path).with_context(|| {
         let names: Vec<&str> = SHIPPED.iter().map(|(name, _)| *name).collect();
-        format!(
-            "{name} is neither a scenario that comes with hearth ({}) nor a file that can be read",
-            names.join(", ")
-        )
+        format!("{name} is neither a built-in scenario ({}) nor a readable file", names.join(", "))
     })?;
     let beside = path.parent().unwrap_or(Path::new(".")).to_owned();
     let world = move |world: &str| match World::shipped(world) {
@@ -262,6 +261,6 @@ fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
         .and_then(|(a, b)| Some((a.parse().ok()?, b.trim_start_matches('=').parse().ok()?)));
     match parsed {
         Some((a, b)) if a <= b => Ok(a..=b),
-        _ => Err("write A..B, both included, such as 1..100".into()),
+        _ => Err("expected an inclusive range A..B, such as 1..100".into()),
     }
 }

@@ -1,16 +1,16 @@
-//! The store's side of the world: one replica a region, on a machine of their own, so that what a
-//! node has asked for goes on when the node dies or stands still. Nodes hold a [`remote`] handle
-//! and wait for answers.
+//! The simulated store, with one replica per region. The replicas run on a separate machine, so
+//! that an operation continues when the node that started it is killed or paused. Nodes access them
+//! through a [`remote`] handle.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use conversation::dedupe::Seen;
+use conversation::dedupe::DedupeEntry;
 use conversation::log::LogRow;
 use conversation::shard::{Cas, FenceMode, Nonce};
-use store::simulated::{Simulated, SimulatedOptions, Weather};
+use store::simulated::{FaultProfile, Simulated, SimulatedOptions};
 use store::{Layer, Layered, Mark, Operation, Store, StoreError};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -19,22 +19,22 @@ use wire::{ClientMsgId, ConversationId, Epoch, NodeId, Position, RegionId, Shard
 
 use crate::mutant::Mutation;
 
-/// Empty replicas for all regions of a world, at the world's distances.
+/// Creates an empty replica for each region of `world`, with the world's delays between them.
 #[must_use]
 pub fn replicas(world: &World, seed: u64) -> Simulated {
     let regions: Vec<RegionId> = world.regions.iter().map(|region| region.id).collect();
     let zones = world.zones.iter().map(|zone| (zone.id, zone.regions.clone())).collect();
     let micros = Duration::from_micros;
-    let weather = Weather {
+    let fault_profile = FaultProfile {
         delay: micros(100)..micros(400),
         sync: micros(200)..micros(1_500),
-        ..Weather::calm()
+        ..FaultProfile::calm()
     };
     let store = Simulated::new(SimulatedOptions {
         seed,
         regions: regions.clone(),
         zones,
-        weather,
+        fault_profile,
         sync_all: true,
     });
     for (from, to) in regions.iter().flat_map(|from| regions.iter().map(move |to| (*from, *to))) {
@@ -45,8 +45,8 @@ pub fn replicas(world: &World, seed: u64) -> Simulated {
     store
 }
 
-/// A handle on `store`, the region's, whose operations run on the runtime `there`. With a mutation
-/// they do the wrong thing there.
+/// Returns a handle to the region's `store` whose operations run on the runtime `there`. If
+/// `mutation` is set, it is applied on that runtime too.
 #[must_use]
 pub fn remote(
     region: RegionId,
@@ -61,7 +61,7 @@ pub fn remote(
     Arc::new(Layered(Remote { store, there }))
 }
 
-/// Runs every operation on another runtime.
+/// A store layer that runs every operation on another runtime.
 struct Remote {
     store: Arc<dyn Store>,
     there: Handle,
@@ -80,14 +80,14 @@ impl Layer for Remote {
     async fn run<T: Send + 'static>(&self, operation: Operation<T>) -> Result<T, StoreError> {
         let (answer, answered) = oneshot::channel();
         self.there.spawn(async move {
-            // The caller may be gone.
+            // The caller may have been dropped.
             let _ = answer.send(operation.await);
         });
         answered.await.unwrap_or(Err(StoreError::Closed))
     }
 }
 
-/// Applies the mutation instead of the contract.
+/// A store layer that breaks the store's contract as the mutation specifies.
 struct Mutated {
     region: RegionId,
     store: Arc<dyn Store>,
@@ -164,7 +164,7 @@ impl Layer for Mutated {
         id: ConversationId,
         sender: &UserId,
         client_msg_id: &ClientMsgId,
-    ) -> Result<Option<Seen>, StoreError> {
+    ) -> Result<Option<DedupeEntry>, StoreError> {
         if self.mutation.forgets() {
             return Ok(None);
         }

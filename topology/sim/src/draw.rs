@@ -1,8 +1,7 @@
-//! A whole scenario from one number: what `hearth sim explore` runs, and what `hearth sim replay`
-//! runs again.
+//! Generates a random scenario from a seed, for `hearth sim explore` and `hearth sim replay`.
 //!
-//! The same seed draws the same scenario on every machine, for one version of this file and of
-//! `rand`: nothing here depends on the order of a hash map, on a clock or on the width of a word.
+//! For a given version of this file and of `rand`, a seed produces the same scenario on every
+//! machine. Nothing here depends on hash map order, a clock or the word size.
 
 mod scenes;
 
@@ -16,60 +15,60 @@ use topology::World;
 use topology::world::Fence;
 use wire::{NodeId, RegionId};
 
-use crate::fault::{Fault, Planned, Ways, What};
+use crate::fault::{CutDirection, CutTraffic, Fault, Planned};
 use crate::scenario::{Load, Scenario, with_edges, with_fence, with_log_kept, with_max_rpo};
 
-/// The small world of most drawn scenarios.
+/// The small world that most random scenarios use.
 const EXPLORE: &str = include_str!("../worlds/explore.toml");
-/// Length of the load.
+/// Duration of the load.
 const LOAD_MS: RangeInclusive<u64> = 10_000..=16_000;
-/// Time between the end of all faults and of the load.
+/// Time between the end of the last fault and the end of the load.
 const QUIET_MS: u64 = 3_000;
-/// Time to converge after the load.
+/// Time allowed for convergence after the load.
 const CONVERGE_MS: u64 = 40_000;
-/// Coarse, for speed: exploration needs many runs.
+/// A coarse step of virtual time, because exploration needs many fast runs.
 const TICK_MS: u64 = 5;
-/// The load runs before the first fault.
+/// Earliest start of a fault, so that some load precedes it.
 const BEGIN_MS: u64 = 500;
-/// Minimum length of a fault, unless the time is too short.
-const LAST_MS: u64 = 200;
-/// Faults of one scenario.
+/// Minimum duration of a fault, unless less time remains.
+const FAULT_MIN_MS: u64 = 200;
+/// Number of faults per scenario.
 const FAULTS: RangeInclusive<usize> = 1..=6;
-/// Maximum jump of a wall clock, either way.
+/// Maximum jump of a wall clock in either direction.
 const JUMP_MS: i64 = 20_000;
-/// Separates the random choices of scenes,
+/// Seed salt for scenes. Each variation has its own salt, and so its own random stream.
 const SCENES: u64 = 0x5ce9_e5ce_9e5c_e9e5;
-/// of moves,
+/// Salt for moves of multi-region conversations.
 const MOVES: u64 = 0x0fe5_70fe_50fe_5e70;
-/// of moves of single-region conversations,
+/// Salt for moves of single-region conversations.
 const REGION_MOVES: u64 = 0x70fe_0fe5_5e70_50fe;
-/// And of who is shut out or lies.
-const STRANGERS: u64 = 0x57a4_93e5_11a5_0b5e;
-/// of a second edge in each region,
+/// Salt for isolated cores and false gossip.
+const MEMBERSHIP_FAULTS: u64 = 0x57a4_93e5_11a5_0b5e;
+/// Salt for a second edge in each region.
 const EDGES: u64 = 0xed6e_2ed6_e2ed_6e2e;
-/// of channels,
+/// Salt for channels.
 const CHANNELS: u64 = 0xc4a2_2e15_c4a2_2e15;
-/// of what becomes of messages,
+/// Salt for edits, deletions and reactions.
 const AMENDMENTS: u64 = 0xa3e7_d3e7_75a3_e7d3;
-/// of timed leases,
+/// Salt for timed leases.
 const LEASES: u64 = 0x71ed_1ea5_e71e_d1ea;
-/// of failovers,
+/// Salt for manual failovers.
 const FAILOVERS: u64 = 0xfa11_0e6f_a110_e6fa;
-/// of `max_rpo`,
+/// Salt for automatic failovers (`max_rpo`).
 const BOUNDS: u64 = 0xb0d5_a11e_b0d5_a11e;
-/// and of logs that are trimmed.
+/// Salt for log trimming.
 const TRIMS: u64 = 0x7215_1065_7215_1065;
-/// Their `max_rpo`.
+/// The `max_rpo` of scenarios with automatic failover.
 const MAX_RPO: Duration = Duration::from_secs(10);
-/// How long these logs keep their rows.
+/// Log retention in scenarios with trimming.
 const LOG_KEPT_MS: RangeInclusive<u64> = 300..=5_000;
-/// Time until an operator decides.
-const REFLECTS_MS: RangeInclusive<u64> = 200..=4_000;
-/// Redraws of a fault that would lose two regions of a zone together, before it is accepted.
+/// Delay between the loss of a region and the operator's failover command.
+const FAILOVER_DELAY_MS: RangeInclusive<u64> = 200..=4_000;
+/// Maximum number of redraws of a fault that would lose two regions of a zone at once.
 const TRIES: usize = 20;
 
-/// The kinds of fault and their weights. Kinds that exercise the protocol most have the highest
-/// weight; a rolling restart occupies the whole run, and is rare.
+/// Fault kinds with their weights. Kinds that exercise the protocol most have the highest weight. A
+/// rolling restart occupies the whole run, so it is rare.
 const KINDS: [(u32, Kind); 16] = [
     (10, Kind::Kill),
     (6, Kind::PowerLoss),
@@ -110,64 +109,69 @@ enum Kind {
     RollingRestart,
 }
 
-/// The scenario of a seed, in the world of the seed.
+/// Generates the world and the scenario of `seed`.
 #[must_use]
 pub fn of_seed(seed: u64) -> Scenario {
     draw(&world_of(seed), seed)
 }
 
-/// The same seed without a scene, as seeds were drawn before scenes existed.
+/// Generates the scenario of `seed` without a scene or variations, as before scenes existed.
 #[must_use]
 pub fn plain(seed: u64) -> Scenario {
     faults_of(&world_of(seed), seed)
 }
 
-/// The world of a seed: four times in five the small one, else the three regions that come with the
-/// program.
+/// Returns the world of `seed`: the small world for four seeds in five, otherwise the built-in
+/// three-region world.
 #[must_use]
 pub fn world_of(seed: u64) -> Arc<World> {
-    // A generator of its own: a seed draws the same faults for a world named on the command line.
+    // Use a separate generator, so that a seed's faults do not depend on how its world was chosen.
     let mut rng = SmallRng::seed_from_u64(!seed);
     if rng.random_bool(0.8) { explored() } else { Arc::new(World::default_world()) }
 }
 
-/// The small world of most drawn scenarios.
+/// Returns the small world that most random scenarios use.
 #[must_use]
 pub fn explored() -> Arc<World> {
-    Arc::new(World::parse(EXPLORE).expect("a test reads the world of exploration"))
+    Arc::new(World::parse(EXPLORE).expect("the exploration world is validated by a test"))
 }
 
-/// The scenario of a seed in this world: its load and one to six faults. Two seeds of five have a
-/// scene of related faults. Multi-region conversations move in one of three, single-region ones in
-/// one of four. Owners acknowledge by timed leases in one of four, an operator fails a region over
-/// in one of five, and `max_rpo` does so in one of eight. In one of three the logs are trimmed
-/// under load. In one of two messages are edited, deleted and reacted to. In one of five each region
-/// has two edges. In one of six the groups are channels. All faults end before the quiet time.
+/// Generates the load and one to six faults for `seed` in `world`. All faults end before the quiet
+/// period.
+///
+/// Some seeds add variations: a scene of related faults (2 in 5), moves of multi-region (1 in 3)
+/// and single-region (1 in 4) conversations, timed leases (1 in 4), manual failover (1 in 5),
+/// automatic failover by `max_rpo` (1 in 8), log trimming under load (1 in 3), message edits,
+/// deletions and reactions (1 in 2), two edges per region (1 in 5), and channels instead of groups
+/// (1 in 6).
 #[must_use]
 pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
     let mut scenario = faults_of(world, seed);
-    // A generator of its own: with or without a scene, the rest of a seed is the same.
-    let mut rng = Draws { inner: SmallRng::seed_from_u64(seed.rotate_left(32) ^ SCENES), world };
+    // Use a separate generator, so that adding a scene does not change the rest of the scenario.
+    let mut rng =
+        ScenarioRng { inner: SmallRng::seed_from_u64(seed.rotate_left(32) ^ SCENES), world };
     if rng.inner.random_bool(0.4) {
         let scene = rng.scene(scenario.load_ms - QUIET_MS);
-        // Most other faults would hide the scene.
+        // Drop most other faults, which would mask the scene.
         scenario.faults.truncate(rng.index(3));
         scenario.faults.extend(scene);
         scenario.faults.sort_by_key(|planned| planned.at_ms);
     }
-    let mut rng = Draws { inner: SmallRng::seed_from_u64(seed.rotate_left(16) ^ MOVES), world };
+    let mut rng =
+        ScenarioRng { inner: SmallRng::seed_from_u64(seed.rotate_left(16) ^ MOVES), world };
     if rng.inner.random_ratio(1, 3) {
         scenario.load.moves_per_s = rng.tenths(3..=25);
     }
     let mut rng =
-        Draws { inner: SmallRng::seed_from_u64(seed.rotate_left(12) ^ AMENDMENTS), world };
+        ScenarioRng { inner: SmallRng::seed_from_u64(seed.rotate_left(12) ^ AMENDMENTS), world };
     if rng.inner.random_ratio(1, 2) {
         scenario.load.amendments_per_s = rng.tenths(5..=60);
     }
     if SmallRng::seed_from_u64(seed.rotate_left(48) ^ LEASES).random_ratio(1, 4) {
         scenario.world = Arc::new(with_fence(world, Fence::Lease));
     }
-    let mut rng = Draws { inner: SmallRng::seed_from_u64(seed.rotate_left(24) ^ FAILOVERS), world };
+    let mut rng =
+        ScenarioRng { inner: SmallRng::seed_from_u64(seed.rotate_left(24) ^ FAILOVERS), world };
     if rng.inner.random_ratio(1, 5) {
         let fail_over = rng.fail_over(scenario.load_ms - QUIET_MS, &scenario.faults);
         scenario.faults.extend(fail_over);
@@ -177,7 +181,7 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
         scenario.world = Arc::new(with_max_rpo(&scenario.world, Some(MAX_RPO)));
     }
     let mut rng =
-        Draws { inner: SmallRng::seed_from_u64(seed.rotate_left(40) ^ REGION_MOVES), world };
+        ScenarioRng { inner: SmallRng::seed_from_u64(seed.rotate_left(40) ^ REGION_MOVES), world };
     if rng.inner.random_ratio(1, 4) {
         scenario.load.region_moves_per_s = rng.tenths(2..=15);
     }
@@ -186,7 +190,7 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
         let kept = Duration::from_millis(rng.random_range(LOG_KEPT_MS));
         scenario.world = Arc::new(with_log_kept(&scenario.world, kept));
     }
-    // A session at an edge without features does not notice a loss with its region by itself.
+    // A session at an edge without features cannot detect changes lost in a failover.
     if scenario.fails_over() {
         for planned in &mut scenario.faults {
             if let Fault::RollingRestart { older } = &mut planned.fault {
@@ -194,12 +198,15 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
             }
         }
     }
-    let mut rng = Draws { inner: SmallRng::seed_from_u64(seed.rotate_left(56) ^ STRANGERS), world };
+    let mut rng = ScenarioRng {
+        inner: SmallRng::seed_from_u64(seed.rotate_left(56) ^ MEMBERSHIP_FAULTS),
+        world,
+    };
     if rng.inner.random_ratio(1, 6) {
-        scenario.faults.push(rng.stranger(scenario.load_ms - QUIET_MS));
+        scenario.faults.push(rng.membership_fault(scenario.load_ms - QUIET_MS));
         scenario.faults.sort_by_key(|planned| planned.at_ms);
     }
-    // Nobody creates a channel while older nodes run.
+    // Channels cannot be created while older nodes are running.
     if !scenario.is_upgrade()
         && SmallRng::seed_from_u64(seed.rotate_left(28) ^ CHANNELS).random_ratio(1, 6)
     {
@@ -212,7 +219,7 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
 }
 
 fn faults_of(world: &Arc<World>, seed: u64) -> Scenario {
-    let mut rng = Draws { inner: SmallRng::seed_from_u64(seed), world };
+    let mut rng = ScenarioRng { inner: SmallRng::seed_from_u64(seed), world };
     let load_ms = rng.inner.random_range(LOAD_MS);
     let load = rng.load();
     let count = rng.inner.random_range(FAULTS);
@@ -235,12 +242,12 @@ fn faults_of(world: &Arc<World>, seed: u64) -> Scenario {
     }
 }
 
-struct Draws<'a> {
+struct ScenarioRng<'a> {
     inner: SmallRng,
     world: &'a World,
 }
 
-impl Draws<'_> {
+impl ScenarioRng<'_> {
     fn load(&mut self) -> Load {
         Load {
             clients: self.inner.random_range(1..=3),
@@ -258,8 +265,8 @@ impl Draws<'_> {
         }
     }
 
-    /// A fault that ends by `calm_ms`. Two regions of one zone lost together leave no quorum, and
-    /// test little: such a draw is mostly rejected.
+    /// Draws a fault that ends by `calm_ms`. Losing two regions of a zone at once leaves no quorum
+    /// and tests little, so such a fault is usually redrawn.
     fn planned(&mut self, calm_ms: u64, before: &[Planned]) -> Planned {
         let mut next = self.any(calm_ms);
         for _ in 0..TRIES {
@@ -273,10 +280,10 @@ impl Draws<'_> {
         next
     }
 
-    /// A core that nobody lets in, or a node that lies.
-    fn stranger(&mut self, calm_ms: u64) -> Planned {
-        let at_ms = self.inner.random_range(BEGIN_MS..calm_ms - LAST_MS);
-        let for_ms = Some(self.inner.random_range(LAST_MS..=calm_ms - at_ms));
+    /// Draws a fault that isolates a core or makes a node send false gossip.
+    fn membership_fault(&mut self, calm_ms: u64) -> Planned {
+        let at_ms = self.inner.random_range(BEGIN_MS..calm_ms - FAULT_MIN_MS);
+        let for_ms = Some(self.inner.random_range(FAULT_MIN_MS..=calm_ms - at_ms));
         let is_out = self.inner.random_bool(0.5);
         let node = self.node();
         let fault = if is_out && node.role == wire::NodeRole::Core {
@@ -287,8 +294,8 @@ impl Draws<'_> {
         Planned { at_ms, for_ms, fault }
     }
 
-    /// Fails over a lost region soon after its loss, else any region. None where no other region
-    /// could serve.
+    /// Draws a failover of a lost region soon after its loss, or otherwise of a random region.
+    /// Returns `None` if no other region could take over.
     fn fail_over(&mut self, calm_ms: u64, faults: &[Planned]) -> Option<Planned> {
         let shared =
             |region: &RegionId| self.world.zones_of(*region).any(|zone| zone.regions.len() > 1);
@@ -297,32 +304,32 @@ impl Draws<'_> {
             _ => None,
         });
         let (region, at_ms) = match lost {
-            Some((region, at_ms)) => (region, at_ms + self.inner.random_range(REFLECTS_MS)),
+            Some((region, at_ms)) => (region, at_ms + self.inner.random_range(FAILOVER_DELAY_MS)),
             None => {
                 let region = self.region();
                 shared(&region).then(|| (region, self.inner.random_range(BEGIN_MS..calm_ms)))?
             }
         };
-        let for_ms = calm_ms.checked_sub(at_ms).filter(|left| *left > LAST_MS)?;
-        let for_ms = self.inner.random_range(LAST_MS..=for_ms);
+        let for_ms = calm_ms.checked_sub(at_ms).filter(|left| *left > FAULT_MIN_MS)?;
+        let for_ms = self.inner.random_range(FAULT_MIN_MS..=for_ms);
         Some(Planned { at_ms, for_ms: Some(for_ms), fault: Fault::FailOver { region } })
     }
 
     fn any(&mut self, calm_ms: u64) -> Planned {
         let kind = self.kind();
         let at_ms = match kind {
-            // One node after the other needs all of the time.
+            // Restarting the nodes one at a time takes the whole run.
             Kind::RollingRestart => BEGIN_MS,
-            _ => self.inner.random_range(BEGIN_MS..=calm_ms - LAST_MS),
+            _ => self.inner.random_range(BEGIN_MS..=calm_ms - FAULT_MIN_MS),
         };
         let left_ms = calm_ms - at_ms;
         let for_ms = match kind {
             Kind::RollingRestart => left_ms,
-            // As often shorter than every timeout of the mesh as longer than most.
+            // Also cover faults that are shorter than every timeout of the mesh.
             _ if self.inner.random_bool(0.3) => {
-                self.inner.random_range(LAST_MS..=left_ms.min(1_500))
+                self.inner.random_range(FAULT_MIN_MS..=left_ms.min(1_500))
             }
-            _ => self.inner.random_range(LAST_MS..=left_ms),
+            _ => self.inner.random_range(FAULT_MIN_MS..=left_ms),
         };
         Planned { at_ms, for_ms: Some(for_ms), fault: self.fault(kind) }
     }
@@ -375,25 +382,30 @@ impl Draws<'_> {
 
     fn clock(&mut self) -> Fault {
         let rate = if self.inner.random_bool(0.3) { 1.0 } else { self.hundredths(80..=125) };
-        // A correct clock is no fault: a clock that keeps its rate always jumps.
+        // A clock with the correct rate must jump, or there would be no fault.
         let is_set_off = rate == 1.0 || self.inner.random_bool(0.5);
         let jump_ms = if is_set_off { self.inner.random_range(1..=JUMP_MS) } else { 0 };
         let jump_ms = if self.inner.random_bool(0.5) { jump_ms } else { -jump_ms };
         Fault::Clock { node: self.node(), rate, jump_ms }
     }
 
-    /// A fault between two regions. In a world of one region it kills a node instead.
+    /// Draws a fault on the link between two regions. In a world with one region, it kills a node
+    /// instead.
     fn between(&mut self, kind: Kind) -> Fault {
         let Some((a, b)) = self.pair() else { return Fault::Kill { node: self.node() } };
         match kind {
             Kind::Loss => Fault::Loss { a, b, share: self.hundredths(1..=40) },
             Kind::Delay => Fault::Delay { a, b, extra_ms: self.inner.random_range(20..=600) },
             _ => {
-                let ways = if self.inner.random_bool(0.6) { Ways::Both } else { Ways::AToB };
+                let ways = if self.inner.random_bool(0.6) {
+                    CutDirection::Both
+                } else {
+                    CutDirection::AToB
+                };
                 let what = match self.inner.random_range(0..10) {
-                    0..6 => What::All,
-                    6..8 => What::Mesh,
-                    _ => What::Store,
+                    0..6 => CutTraffic::All,
+                    6..8 => CutTraffic::Mesh,
+                    _ => CutTraffic::Store,
                 };
                 Fault::Cut { a, b, ways, what }
             }
@@ -415,7 +427,7 @@ impl Draws<'_> {
         Some((self.world.regions[a].id, self.world.regions[b].id))
     }
 
-    /// Cores hold the log: they are drawn more often than edges, however few they are.
+    /// Draws a node. Cores write the log, so they are favoured regardless of their number.
     fn node(&mut self) -> NodeId {
         let role =
             if self.inner.random_bool(0.7) { wire::NodeRole::Core } else { wire::NodeRole::Edge };
@@ -425,7 +437,7 @@ impl Draws<'_> {
         nodes[n].clone()
     }
 
-    /// Drawn as `u32`, so that the result does not depend on the word size.
+    /// Draws an index as a `u32`, so that the result does not depend on the word size.
     fn index(&mut self, count: usize) -> usize {
         let count = u32::try_from(count).expect("a world has few regions and nodes");
         self.inner.random_range(0..count) as usize

@@ -1,39 +1,41 @@
-//! Many runs, side by side: each in a thread of its own, as many at once as there are cores.
+//! Runs many seeds in parallel, each in its own thread, by default one per CPU core.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::outcome::Outcome;
 use crate::run::{RunOptions, run};
 use crate::scenario::Scenario;
 
-/// The result of a seed; an error if it could not run.
+/// A seed with its outcome, or with an error if it could not be run.
 pub type Result = (u64, anyhow::Result<Outcome>);
 
-/// Progress.
+/// Running totals of an exploration.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
-    /// Seeds that have been run.
+    /// Number of seeds run.
     pub seeds: u64,
-    /// Seeds in which an invariant broke.
+    /// Number of seeds that violated an invariant or could not be run.
     pub broken: u64,
-    /// Virtual milliseconds in all.
+    /// Total virtual time in milliseconds.
     pub virtual_ms: u64,
-    /// CPU milliseconds in all.
+    /// Total CPU time in milliseconds.
     pub cpu_ms: u64,
-    /// Messages that were acknowledged.
+    /// Number of acknowledged messages.
     pub acked: u64,
-    /// Terms that began after the first of their shard.
+    /// Number of terms, excluding the first term of each shard.
     pub takeovers: u64,
 }
 
-/// Runs seeds until none is left, the time is over, or `stop` says so of a result. Results come in
-/// the order in which runs end.
+/// Runs seeds until they are exhausted, `deadline` passes or `on_result` returns `true`. Results
+/// are reported in order of completion.
 ///
 /// # Errors
-/// When no thread can be started.
+/// Fails if a thread cannot be started or panics.
 pub fn explore(
     seeds: impl Iterator<Item = u64> + Send + 'static,
     jobs: usize,
@@ -43,7 +45,7 @@ pub fn explore(
 ) -> anyhow::Result<Tally> {
     let (seeds, scenario_of) = (Arc::new(Mutex::new(seeds)), Arc::new(scenario_of));
     let is_over = Arc::new(AtomicBool::new(false));
-    // The queue holds one result per thread; each thread waits until its result is taken.
+    // The queue holds one result per thread. When it is full, the threads block.
     let (done_out, done) = mpsc::sync_channel::<Result>(jobs.max(1));
     let mut threads = Vec::new();
     for n in 0..jobs.max(1) {
@@ -72,14 +74,14 @@ pub fn explore(
     }
     for thread in threads {
         if thread.join().is_err() {
-            anyhow::bail!("an exploring thread died");
+            anyhow::bail!("an exploration thread panicked");
         }
     }
     Ok(tally)
 }
 
 fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
+    shared.lock()
 }
 
 impl Tally {
@@ -97,20 +99,20 @@ impl Tally {
         }
     }
 
-    /// Virtual seconds for one second of CPU.
+    /// Returns the number of virtual seconds simulated per CPU second.
     #[must_use]
     pub fn speed(&self) -> f64 {
         self.virtual_ms as f64 / self.cpu_ms.max(1) as f64
     }
 }
 
-/// As many as the machine has cores.
+/// Returns the number of available CPU cores.
 #[must_use]
 pub fn cores() -> usize {
     thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// So many minutes from now.
+/// Returns the instant `minutes` from now.
 #[must_use]
 pub fn in_minutes(minutes: f64) -> Instant {
     Instant::now() + Duration::from_secs_f64(minutes.clamp(0.0, 100_000.0) * 60.0)

@@ -1,8 +1,8 @@
-//! The network between the machines: carries what their kernels send, as late as the world says,
-//! unless it is cut or lost. Everything that leaves a machine goes into the hash of the run.
+//! The simulated network. It carries packets between the machines' kernels and applies the world's
+//! delays, packet loss and partitions. Every packet sent is added to the run's hash.
 //!
-//! Datagrams are lost, segments of TCP are held until a cut heals: the kernel below would send them
-//! again for as long.
+//! A partition drops datagrams but holds TCP segments until it heals, because a real kernel would
+//! keep retransmitting them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
@@ -15,21 +15,22 @@ use turmoil_net::{EnterGuard, HostId, KernelConfig, Net, Packet, Transport};
 use wire::RegionId;
 use xxhash_rust::xxh3::Xxh3;
 
-/// Segments held by one cut; more are dropped, which breaks the connection.
+/// Maximum number of segments held per partitioned link. Further segments are dropped, which breaks
+/// their connection.
 const HELD_MAX: usize = 4_096;
-/// TCP's retransmission timeout: longer than any round trip of a world.
+/// TCP retransmission timeout. It is longer than any round trip in a world.
 const RETRANSMIT_DELAY: Duration = Duration::from_millis(900);
-/// Attempts before TCP closes the connection.
+/// Number of retransmissions after which TCP closes the connection.
 const RETRANSMITS_MAX: u32 = 12;
 
-/// The way from one region to another, one direction.
+/// The state of the link from one region to another, in one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Way {
-    /// Nothing arrives.
+pub struct LinkState {
+    /// Whether the link is partitioned.
     pub is_cut: bool,
-    /// Delay.
+    /// One-way delay.
     pub delay: Duration,
-    /// Share of lost datagrams.
+    /// Fraction of datagrams lost.
     pub loss: f64,
 }
 
@@ -37,10 +38,10 @@ pub struct Fabric {
     guard: EnterGuard,
     now: Duration,
     places: BTreeMap<IpAddr, RegionId>,
-    ways: BTreeMap<(RegionId, RegionId), Way>,
-    dark: BTreeSet<IpAddr>,
-    travelling: BinaryHeap<Reverse<Parcel>>,
-    /// Due time of the last segment between two machines: later ones never arrive earlier.
+    links: BTreeMap<(RegionId, RegionId), LinkState>,
+    disconnected: BTreeSet<IpAddr>,
+    in_flight: BinaryHeap<Reverse<InFlightPacket>>,
+    /// Delivery time of the last packet between two machines. Later packets never overtake it.
     last_due: BTreeMap<(IpAddr, IpAddr), Duration>,
     held: BTreeMap<(RegionId, RegionId), VecDeque<Packet>>,
     sent: u64,
@@ -49,14 +50,14 @@ pub struct Fabric {
     leaving: Vec<Packet>,
 }
 
-struct Parcel {
+struct InFlightPacket {
     due: Duration,
     n: u64,
     packet: Packet,
 }
 
 impl Fabric {
-    /// A fabric of these machines, each in its region, with nothing in flight.
+    /// Creates a network of `machines`, each given by its address and region.
     pub fn new(seed: u64, machines: &[(IpAddr, RegionId)], tick: Duration) -> (Self, Vec<HostId>) {
         let passes = u32::try_from(RETRANSMIT_DELAY.as_millis() / tick.as_millis().max(1))
             .unwrap_or(u32::MAX)
@@ -68,9 +69,9 @@ impl Fabric {
             guard: net.enter(),
             now: Duration::ZERO,
             places: machines.iter().copied().collect(),
-            ways: BTreeMap::new(),
-            dark: BTreeSet::new(),
-            travelling: BinaryHeap::new(),
+            links: BTreeMap::new(),
+            disconnected: BTreeSet::new(),
+            in_flight: BinaryHeap::new(),
             last_due: BTreeMap::new(),
             held: BTreeMap::new(),
             sent: 0,
@@ -81,58 +82,59 @@ impl Fabric {
         (fabric, hosts)
     }
 
-    /// Makes this machine's kernel current.
+    /// Selects the machine whose kernel handles subsequent socket calls.
     pub fn set_current(&self, host: HostId) {
         self.guard.set_current(host);
     }
 
-    /// Changes the way from `a` to `b`. Segments held by a cut continue when it heals.
-    pub fn change_way(&mut self, a: RegionId, b: RegionId, change: impl FnOnce(&mut Way)) {
-        let way = self.ways.entry((a, b)).or_default();
-        change(way);
-        if !way.is_cut {
+    /// Modifies the link from `a` to `b`. If a partition heals, the held segments are sent.
+    pub fn update_link(&mut self, a: RegionId, b: RegionId, change: impl FnOnce(&mut LinkState)) {
+        let link = self.links.entry((a, b)).or_default();
+        change(link);
+        if !link.is_cut {
             for packet in self.held.remove(&(a, b)).unwrap_or_default() {
                 self.inject(packet);
             }
         }
     }
 
-    /// Disconnects this machine from the network, or connects it again.
-    pub fn set_dark(&mut self, machine: IpAddr, is_dark: bool) {
-        if is_dark {
-            self.dark.insert(machine);
+    /// Disconnects a machine from the network, or reconnects it.
+    pub fn set_disconnected(&mut self, machine: IpAddr, is_disconnected: bool) {
+        if is_disconnected {
+            self.disconnected.insert(machine);
         } else {
-            self.dark.remove(&machine);
+            self.disconnected.remove(&machine);
         }
     }
 
-    /// Adds other bytes than packets to the hash: the clients' view, the faults.
+    /// Adds data other than packets to the hash, such as client observations and faults.
     pub fn note(&mut self, bytes: &[u8]) {
         self.hash.update(bytes);
     }
 
-    /// The hash so far.
+    /// Returns the current value of the hash.
     #[must_use]
     pub fn digest(&self) -> u64 {
         self.hash.digest()
     }
 
-    /// Number of packets sent by machines.
+    /// Returns the packet counter, which is incremented when a packet is collected and again when
+    /// it is queued.
     #[must_use]
     pub fn sent(&self) -> u64 {
         self.sent
     }
 
-    /// Sets the time, and delivers due packets to the machines' kernels.
+    /// Advances the time and delivers due packets to the machines' kernels.
     pub fn deliver_until(&mut self, now: Duration) {
         self.now = now;
-        while self.travelling.peek().is_some_and(|Reverse(parcel)| parcel.due <= now) {
-            let Some(Reverse(Parcel { packet, .. })) = self.travelling.pop() else { return };
-            if self.is_dark(&packet) {
+        while self.in_flight.peek().is_some_and(|Reverse(queued)| queued.due <= now) {
+            let Some(Reverse(InFlightPacket { packet, .. })) = self.in_flight.pop() else { return };
+            if self.is_disconnected(&packet) {
                 continue;
             }
             let ends = self.ends(&packet);
-            if ends.is_some_and(|ends| self.ways.get(&ends).is_some_and(|way| way.is_cut)) {
+            if ends.is_some_and(|ends| self.links.get(&ends).is_some_and(|link| link.is_cut)) {
                 self.hold(packet);
             } else {
                 self.guard.deliver(packet);
@@ -140,46 +142,46 @@ impl Fabric {
         }
     }
 
-    /// Takes outgoing packets from the machines' kernels.
+    /// Collects outgoing packets from the machines' kernels.
     pub fn collect(&mut self) {
         let mut leaving = std::mem::take(&mut self.leaving);
         self.guard.egress_all(&mut leaving);
         for packet in leaving.drain(..) {
             self.sent += 1;
-            self.witness(&packet);
-            if !self.is_dark(&packet) {
+            self.hash_packet(&packet);
+            if !self.is_disconnected(&packet) {
                 self.inject(packet);
             }
         }
         self.leaving = leaving;
     }
 
-    fn is_dark(&self, packet: &Packet) -> bool {
-        !self.dark.is_empty()
-            && (self.dark.contains(&packet.src) || self.dark.contains(&packet.dst))
+    fn is_disconnected(&self, packet: &Packet) -> bool {
+        !self.disconnected.is_empty()
+            && (self.disconnected.contains(&packet.src) || self.disconnected.contains(&packet.dst))
     }
 
-    /// From which region to which, unless it stays in one.
+    /// Returns the packet's source and destination regions, or `None` if they are the same.
     fn ends(&self, packet: &Packet) -> Option<(RegionId, RegionId)> {
         let (from, to) = (*self.places.get(&packet.src)?, *self.places.get(&packet.dst)?);
         (from != to).then_some((from, to))
     }
 
     fn inject(&mut self, packet: Packet) {
-        let way =
-            self.ends(&packet).and_then(|ends| self.ways.get(&ends).copied()).unwrap_or_default();
-        if way.is_cut {
+        let link =
+            self.ends(&packet).and_then(|ends| self.links.get(&ends).copied()).unwrap_or_default();
+        if link.is_cut {
             return self.hold(packet);
         }
         let is_datagram = matches!(packet.payload, Transport::Udp(_));
-        if is_datagram && way.loss > 0.0 && self.rng.random::<f64>() < way.loss {
+        if is_datagram && link.loss > 0.0 && self.rng.random::<f64>() < link.loss {
             return;
         }
         let last = self.last_due.entry((packet.src, packet.dst)).or_default();
-        let due = (self.now + way.delay).max(*last);
+        let due = (self.now + link.delay).max(*last);
         *last = due;
-        self.travelling.push(Reverse(Parcel { due, n: self.sent, packet }));
-        // Two parcels of one step need different numbers.
+        self.in_flight.push(Reverse(InFlightPacket { due, n: self.sent, packet }));
+        // Packets queued in the same step need distinct sequence numbers.
         self.sent += 1;
     }
 
@@ -194,7 +196,7 @@ impl Fabric {
         }
     }
 
-    fn witness(&mut self, packet: &Packet) {
+    fn hash_packet(&mut self, packet: &Packet) {
         let hash = &mut self.hash;
         let (protocol, from, to, payload) = match &packet.payload {
             Transport::Udp(datagram) => {
@@ -219,21 +221,21 @@ impl Fabric {
     }
 }
 
-impl PartialEq for Parcel {
+impl PartialEq for InFlightPacket {
     fn eq(&self, other: &Self) -> bool {
         (self.due, self.n) == (other.due, other.n)
     }
 }
 
-impl Eq for Parcel {}
+impl Eq for InFlightPacket {}
 
-impl PartialOrd for Parcel {
+impl PartialOrd for InFlightPacket {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Parcel {
+impl Ord for InFlightPacket {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         (self.due, self.n).cmp(&(other.due, other.n))
     }

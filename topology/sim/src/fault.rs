@@ -1,139 +1,143 @@
-//! The faults. A scenario file or a seed says when; [`crate::inject`] injects them.
+//! Fault definitions. A scenario file or a seed schedules the faults, and [`crate::inject`] injects
+//! them.
 
 use std::fmt;
 
 use topology::World;
 use wire::{NodeId, RegionId};
 
-/// A fault and its time.
+/// A scheduled fault.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Planned {
-    /// Begin, virtual milliseconds after the load began.
+    /// Start time in virtual milliseconds after the load starts.
     pub at_ms: u64,
-    /// Duration; none: until all faults end together, before the end of the run.
+    /// Duration in milliseconds. If `None`, the fault lasts until the quiet period.
     pub for_ms: Option<u64>,
     pub fault: Fault,
 }
 
-/// One fault, with its effect at begin and end.
+/// A fault. Each variant describes the effect of its start and of its end.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Fault {
-    /// A process dies (SIGKILL). Its kernel lives: TCP peers get a reset, QUIC peers get nothing.
-    /// End: it starts again.
+    /// Kills a process (SIGKILL) and restarts it at the end. Its kernel keeps running, so TCP peers
+    /// receive a reset. QUIC peers receive nothing.
     Kill { node: NodeId },
-    /// A machine loses power: nothing leaves it, no reset either. End: it starts again.
+    /// Powers off a machine and restarts it at the end. It sends nothing, not even a TCP reset.
     PowerLoss { node: NodeId },
-    /// A process pauses (SIGSTOP) while its kernel keeps receiving. End: it resumes.
+    /// Pauses a process (SIGSTOP) and resumes it at the end. Its kernel keeps receiving packets.
     Pause { node: NodeId },
-    /// A node's clocks, wall and monotonic, run at another rate, and its wall clock jumps. End: the
-    /// rate is 1 again; the offset stays.
+    /// Changes the rate of a node's wall and monotonic clocks, and makes its wall clock jump. At
+    /// the end the rate returns to 1, but the offset persists.
     Clock {
         node: NodeId,
-        /// Its seconds in one true second: above 1 it is fast.
+        /// Clock seconds per true second. A rate above 1 is fast.
         rate: f64,
-        /// Jump of its wall clock, milliseconds.
+        /// Jump of the wall clock in milliseconds.
         jump_ms: i64,
     },
-    /// Nobody lets a core in: no packet of the mesh reaches it or leaves it, but the store answers
-    /// it, as with a wrong certificate or a firewall. End: it is let in.
+    /// Isolates a core from the mesh but not from the store, as a wrong certificate or a firewall
+    /// would. The core is reconnected at the end.
     ShutOut { node: NodeId },
-    /// A node tells its peers over and over that all others are dead, or drain, or have been started
-    /// anew, as whoever stole its key could. End: it tells the truth again.
+    /// Makes a node repeatedly gossip that all other nodes are dead, draining or restarted, as an
+    /// attacker with its key could.
     Liar { node: NodeId },
-    /// A node drains: it hands over its shards or sends its clients away. End: it returns.
+    /// Drains a node, which hands over its shards or redirects its clients. The node returns to
+    /// service at the end.
     Drain { node: NodeId },
-    /// Every node of a region and its replica die at once. End: the replica returns with its data,
-    /// and the nodes start.
+    /// Kills all nodes and the replica of a region at once. At the end the replica restarts with
+    /// its data, and the nodes restart.
     LoseRegion { region: RegionId },
-    /// An operator fails a live or lost region over with `--accept-loss`, and repeats the order
-    /// until it succeeds. End: they fail it back.
+    /// Fails over a live or lost region with `--accept-loss`, retrying the command until it
+    /// succeeds. The region is failed back at the end.
     FailOver { region: RegionId },
-    /// Every node of a region drains. End: they return.
+    /// Drains all nodes of a region. They return to service at the end.
     DrainRegion { region: RegionId },
-    /// Nothing passes between two regions. End: it passes again.
-    Cut { a: RegionId, b: RegionId, ways: Ways, what: What },
-    /// A share of the datagrams between two regions is lost. End: as the world says.
+    /// Partitions two regions. The partition heals at the end.
+    Cut { a: RegionId, b: RegionId, ways: CutDirection, what: CutTraffic },
+    /// Drops a fraction of the datagrams between two regions. The world's loss rate is restored at
+    /// the end.
     Loss {
         a: RegionId,
         b: RegionId,
-        /// 0 to 1, each datagram on its own.
+        /// Probability that a datagram is dropped, from 0 to 1.
         share: f64,
     },
-    /// Every packet between two regions takes longer. End: as the world says.
+    /// Delays every packet between two regions. The world's delay is restored at the end.
     Delay {
         a: RegionId,
         b: RegionId,
-        /// One way, added.
+        /// Additional one-way delay in milliseconds.
         extra_ms: u64,
     },
-    /// A region's store replica is down; its nodes live. End: it returns with its data.
+    /// Stops a region's store replica while its nodes keep running. The replica restarts with its
+    /// data at the end.
     ReplicaDown {
         region: RegionId,
-        /// The machine fails, not the process: only a prefix of the unsynced data remains.
+        /// Whether the whole machine loses power, so that only a prefix of the unsynced data
+        /// survives.
         power_loss: bool,
     },
-    /// Each sync of a region's replica takes this long. End: as before.
+    /// Slows every disk sync of a region's replica.
     SlowDisk {
         region: RegionId,
-        /// Milliseconds.
+        /// Duration of each sync in milliseconds.
         sync_ms: u64,
     },
-    /// A share of the writes to a region's replica arrives long after their sender has given up.
-    /// End: none any more.
+    /// Applies a fraction of the writes to a region's replica long after the writer has timed out.
     LateWrites {
         region: RegionId,
-        /// 0 to 1.
+        /// Fraction of writes affected, from 0 to 1.
         share: f64,
-        /// So late, milliseconds.
+        /// Delay of these writes in milliseconds.
         by_ms: u64,
     },
-    /// A share of the writes never reaches a region's replica, so that replicas differ. End: none
-    /// is lost any more.
+    /// Drops a fraction of the writes to a region's replica, so that the replicas diverge.
     Diverge {
         region: RegionId,
-        /// 0 to 1.
+        /// Fraction of writes affected, from 0 to 1.
         share: f64,
     },
-    /// The clients of a region flap: each leaves and connects again this often, at another edge.
-    /// End: they stay.
+    /// Makes each client of a region disconnect repeatedly and reconnect to another edge.
     Flap {
-        /// Their region.
+        /// The region of the clients.
         region: RegionId,
-        /// Milliseconds.
+        /// Interval between reconnects in milliseconds.
         every_ms: u64,
     },
-    /// All nodes stop and start in order, one after the other, as in an upgrade. It ends by itself.
+    /// Restarts all nodes gracefully, one at a time, as in a rolling upgrade. The fault ends when
+    /// the last node has restarted.
     RollingRestart {
-        /// Until they are restarted, all nodes lack every feature, as an older program does.
+        /// Whether nodes run without any protocol features, like an older release, until they are
+        /// restarted.
         older: bool,
     },
 }
 
-/// The directions of a cut.
+/// The directions that a partition blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Ways {
-    /// Neither passes.
+pub enum CutDirection {
+    /// Packets are dropped in both directions.
     Both,
-    /// Packets from `a` to `b` are dropped; the other direction passes.
+    /// Only packets from `a` to `b` are dropped.
     #[serde(rename = "one")]
     AToB,
 }
 
-/// The traffic of a cut.
+/// The traffic that a partition blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum What {
-    /// Nodes, clients and replicas alike.
+pub enum CutTraffic {
+    /// Traffic of nodes, clients and store replicas.
     All,
-    /// The mesh and the clients; the store's replicas reach each other.
+    /// Traffic of nodes and clients. The store's replicas still reach each other.
     Mesh,
-    /// The store's replicas; the mesh passes.
+    /// Only traffic between the store's replicas.
     Store,
 }
 
 impl Fault {
-    /// A description for people.
+    /// Returns a human-readable description. The text is part of the run's hash.
     #[must_use]
     pub fn describe(&self, world: &World) -> String {
         let name = |region: &RegionId| world.region_name(*region);
@@ -151,7 +155,7 @@ impl Fault {
             Self::FailOver { region } => format!("region {} is failed over", name(region)),
             Self::DrainRegion { region } => format!("region {} drains", name(region)),
             Self::Cut { a, b, ways, what } => {
-                let arrow = if *ways == Ways::Both { "-" } else { "->" };
+                let arrow = if *ways == CutDirection::Both { "-" } else { "->" };
                 format!("{what}{} {arrow} {} is cut", name(a), name(b))
             }
             Self::Loss { a, b, share } => {
@@ -193,7 +197,7 @@ impl Fault {
         }
     }
 
-    /// The regions concerned; all when none is named.
+    /// Returns the affected regions. An empty list means all regions.
     #[must_use]
     pub fn regions(&self) -> Vec<RegionId> {
         match self {
@@ -220,7 +224,7 @@ impl Fault {
     }
 }
 
-impl fmt::Display for What {
+impl fmt::Display for CutTraffic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::All => "",

@@ -1,19 +1,19 @@
-//! Clock and randomness of a simulation. This module replaces libc's own functions for this binary.
+//! Deterministic clocks and randomness, implemented by overriding libc's functions in this binary.
 //!
-//! Product code calls std, tokio, ring or rand; all of them end in `clock_gettime`, `getrandom` or
-//! `syscall`. The linker prefers the definitions of this module to libc's. A thread that has not
-//! called [`begin`] gets the kernel's answers.
+//! Production code calls std, tokio, ring or rand, which all end up in `clock_gettime`, `getrandom`
+//! or `syscall`. The linker prefers this module's definitions to libc's. On a thread that has not
+//! called [`begin`], the calls are forwarded to the kernel.
 //!
 //! Because these symbols replace libc's, **this crate must never be linked into a production
-//! binary**; a test of the tree's shape checks who depends on it.
+//! binary**. A test in `tests/tidy` checks that no crate depends on it.
 //!
-//! | what asks | ends in |
+//! | Caller | Overridden function |
 //! |---|---|
 //! | `std::time::{Instant, SystemTime}` | `clock_gettime` |
-//! | keys of `HashMap`, `rand::rng()`, `getrandom` | `getrandom` |
+//! | `HashMap` keys, `rand::rng()`, `getrandom` | `getrandom` |
 //! | ring | `syscall(SYS_getrandom, …)` |
 
-#![allow(unsafe_code, reason = "replaces functions of libc, whose interface is C's")]
+#![allow(unsafe_code, reason = "overrides libc functions, which have a C interface")]
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -21,42 +21,44 @@ use std::time::Duration;
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 
-/// Whether the hooks are compiled in: on Linux on x86-64. Elsewhere nothing is repeatable, and the
-/// simulator refuses to run.
+/// Whether the hooks are compiled in, which is the case only on Linux on x86-64. Elsewhere runs
+/// would not be reproducible, so the simulator exits with an error.
 pub const SUPPORTED: bool = cfg!(all(target_os = "linux", target_arch = "x86_64"));
 
 thread_local! {
-    // No destructors: the hooks are called at any moment of a thread's life, its end included.
+    // These have no destructors, because the hooks can be called at any time, even during thread
+    // exit.
     static ACTIVE: Cell<bool> = const { Cell::new(false) };
     static MONOTONIC: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     static WALL: Cell<Duration> = const { Cell::new(Duration::ZERO) };
-    static DICE: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
+    static RNG: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
 }
 
-/// Stops this thread's clocks at the time of [`set_clocks`], and seeds its randomness. Call it
-/// first in a fresh thread: earlier hashes and draws are not repeatable.
+/// Freezes this thread's clocks at the values given to [`set_clocks`] and seeds its randomness.
+/// Call this first in a new thread, because earlier hash keys and random values are not
+/// reproducible.
 pub fn begin(seed: u64) {
-    DICE.with(|rng| *rng.borrow_mut() = Some(SmallRng::seed_from_u64(seed)));
+    RNG.with(|rng| *rng.borrow_mut() = Some(SmallRng::seed_from_u64(seed)));
     ACTIVE.set(true);
 }
 
-/// Gives this thread the kernel's answers again.
+/// Restores the kernel's clocks and randomness for this thread.
 pub fn end() {
     ACTIVE.set(false);
 }
 
-/// Sets this thread's clocks: monotonic, and since 1970.
+/// Sets this thread's monotonic clock and its wall clock (time since the Unix epoch).
 pub fn set_clocks(monotonic: Duration, wall: Duration) {
     MONOTONIC.set(monotonic);
     WALL.set(wall);
 }
 
-/// CPU time of this thread, which no hook touches.
+/// Returns the real CPU time of this thread, bypassing the hooks.
 #[must_use]
 pub fn thread_cpu_time() -> Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
-    // SAFETY: the kernel writes one timespec to a place of ours.
+    // SAFETY: the kernel writes one `timespec` to `time`, which is a valid local variable.
     unsafe {
         kernel::call(
             libc::SYS_clock_gettime,
@@ -66,14 +68,14 @@ pub fn thread_cpu_time() -> Duration {
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or(0))
 }
 
-/// Fills from the simulation's generator, if this thread simulates.
+/// Fills `bytes` from the seeded generator. Returns `false` if this thread is not simulating.
 fn drawn(bytes: &mut [u8]) -> bool {
-    // While the thread ends the generator may be gone; then the kernel answers.
+    // The generator may already be destroyed during thread exit. The caller then uses the kernel.
     let fill = |rng: &RefCell<Option<SmallRng>>| match rng.try_borrow_mut() {
         Ok(mut rng) => rng.as_mut().map(|rng| rng.fill_bytes(bytes)).is_some(),
         Err(_) => false,
     };
-    ACTIVE.try_with(Cell::get).unwrap_or(false) && DICE.try_with(fill).unwrap_or(false)
+    ACTIVE.try_with(Cell::get).unwrap_or(false) && RNG.try_with(fill).unwrap_or(false)
 }
 
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
@@ -84,13 +86,14 @@ mod kernel {
 
     use super::{ACTIVE, Cell, MONOTONIC, WALL, drawn};
 
-    /// The system call itself: negative on failure, as the kernel says.
+    /// Makes a raw system call. Returns a negative error number on failure.
     ///
     /// # Safety
-    /// As that of the system call.
+    /// The arguments must meet the requirements of the system call.
     pub(super) unsafe fn call(number: c_long, with: [c_long; 6]) -> c_long {
         let result;
-        // SAFETY: the kernel's convention on x86-64: it keeps all registers but rax, rcx and r11.
+        // SAFETY: this follows the x86-64 system call convention, which preserves all registers
+        // except rax, rcx and r11.
         unsafe {
             std::arch::asm!(
                 "syscall",
@@ -103,10 +106,10 @@ mod kernel {
         result
     }
 
-    /// As libc returns: -1 and `errno` on failure.
+    /// Converts a raw result to libc's convention: on failure, sets `errno` and returns -1.
     fn returned(result: c_long) -> c_long {
         if (-4095..0).contains(&result) {
-            // SAFETY: libc's own place of this thread.
+            // SAFETY: `__errno_location` returns a valid pointer to this thread's `errno`.
             unsafe { *libc::__errno_location() = c_int::try_from(-result).unwrap_or(libc::EIO) };
             return -1;
         }
@@ -126,7 +129,7 @@ mod kernel {
         match (ACTIVE.try_with(Cell::get), shown) {
             (Ok(true), Ok(shown)) => {
                 let nanos = i64::from(shown.subsec_nanos());
-                // SAFETY: the caller gives a place for one.
+                // SAFETY: the caller passes a valid pointer to a `timespec`.
                 unsafe {
                     *time = timespec { tv_sec: shown.as_secs().cast_signed(), tv_nsec: nanos }
                 };
@@ -137,7 +140,7 @@ mod kernel {
     }
 
     fn passed_on(clock: clockid_t, time: *mut timespec) -> c_int {
-        // SAFETY: as our caller's.
+        // SAFETY: the caller's arguments are forwarded unchanged.
         let result =
             unsafe { call(libc::SYS_clock_gettime, [clock.into(), time as c_long, 0, 0, 0, 0]) };
         c_int::try_from(returned(result)).unwrap_or(-1)
@@ -145,11 +148,11 @@ mod kernel {
 
     #[unsafe(no_mangle)]
     unsafe extern "C" fn getrandom(buffer: *mut c_void, length: size_t, flags: c_uint) -> ssize_t {
-        // SAFETY: the caller gives a place of this length.
+        // SAFETY: the caller passes a buffer of `length` bytes.
         if !buffer.is_null() && drawn(unsafe { slice::from_raw_parts_mut(buffer.cast(), length) }) {
             return length.cast_signed();
         }
-        // SAFETY: as above.
+        // SAFETY: the caller's arguments are forwarded unchanged.
         let result = unsafe {
             call(
                 libc::SYS_getrandom,
@@ -159,7 +162,8 @@ mod kernel {
         returned(result) as ssize_t
     }
 
-    /// libc's is variadic; on x86-64 integer arguments arrive in the same places.
+    /// libc's `syscall` is variadic, but on x86-64 integer arguments are passed the same way as
+    /// here.
     #[unsafe(no_mangle)]
     unsafe extern "C" fn syscall(
         number: c_long,
@@ -171,12 +175,12 @@ mod kernel {
         f: c_long,
     ) -> c_long {
         if number == libc::SYS_getrandom {
-            // SAFETY: the caller's arguments are those of getrandom.
+            // SAFETY: for this system call number, the caller passes the arguments of `getrandom`.
             return unsafe {
                 getrandom(a as *mut c_void, b.cast_unsigned() as size_t, c as c_uint) as c_long
             };
         }
-        // SAFETY: as our caller's.
+        // SAFETY: the caller's arguments are forwarded unchanged.
         returned(unsafe { call(number, [a, b, c, d, e, f]) })
     }
 }
@@ -205,14 +209,14 @@ mod tests {
     }
 
     #[test]
-    fn all_randomness_of_a_thread_follows_from_its_seed() {
+    fn the_seed_determines_all_randomness_of_a_thread() {
         let first = drawn_in_a_fresh_thread(7);
         assert_eq!(first, drawn_in_a_fresh_thread(7));
         assert_ne!(first, drawn_in_a_fresh_thread(8));
     }
 
     #[test]
-    fn clocks_of_a_simulating_thread_stand_where_they_are_put_and_others_run() {
+    fn clocks_are_frozen_only_in_a_simulating_thread() {
         let before = Instant::now();
         let thread = std::thread::Builder::new().spawn(|| {
             begin(1);

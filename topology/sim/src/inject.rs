@@ -1,47 +1,48 @@
-//! Injects faults into a [`Site`], and removes them.
+//! Starts and ends faults in a [`Cluster`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use store::simulated::{Crash, Trouble};
+use store::simulated::{Crash, ReplicaFaults};
 use tokio::sync::watch;
 use topology::World;
 use wire::version::Features;
 use wire::{NodeId, RegionId};
 
-use crate::fault::{Fault, Ways, What};
-use crate::nodes::Part;
-use crate::site::Site;
+use crate::cluster::Cluster;
+use crate::fault::{CutDirection, CutTraffic, Fault};
+use crate::nodes::NodeService;
 
-/// Sessions of a draining edge are asked to leave over this time.
+/// Period over which a draining edge redirects its sessions.
 const DRAIN_WINDOW: Duration = Duration::from_secs(2);
-/// Time for an orderly stop.
+/// Timeout for each step of a graceful shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
-/// An unfinished order is repeated after this, to the next core.
-const ORDER_RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// Between a node's start and the next one's stop in a rolling restart.
+/// Interval at which an unfinished failover or failback command is retried on the next core.
+const COMMAND_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Delay between starting one node and stopping the next in a rolling restart.
 const RESTART_GRACE: Duration = Duration::from_secs(2);
 
-/// A liar tells its lies this often.
+/// Interval at which a [`Fault::Liar`] node sends false gossip.
 const LIE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// State of the faults in progress.
+/// The state of the active faults.
 pub struct Injector {
     flaps: BTreeMap<RegionId, watch::Sender<Option<u64>>>,
-    troubles: BTreeMap<RegionId, Trouble>,
-    /// Cuts of the same way may overlap; the last one to end heals it.
+    troubles: BTreeMap<RegionId, ReplicaFaults>,
+    /// Number of active partitions per link. They may overlap, and the last one to end heals the
+    /// link.
     mesh_cuts: BTreeMap<(RegionId, RegionId), u32>,
     store_cuts: BTreeMap<(RegionId, RegionId), u32>,
     rolling: Option<Rolling>,
-    orders: Vec<Order>,
+    commands: Vec<FailoverCommand>,
     liars: Vec<NodeId>,
     lied: Duration,
 }
 
-/// About a region that is failed over, or back.
-struct Order {
+/// A pending admin command to fail a region over or back.
+struct FailoverCommand {
     region: RegionId,
     is_over: bool,
     due: Duration,
@@ -60,7 +61,7 @@ enum Stage {
 }
 
 impl Injector {
-    /// For the clients of these regions.
+    /// Creates an injector. `flaps` sets the reconnect interval of each region's clients.
     #[must_use]
     pub fn new(flaps: BTreeMap<RegionId, watch::Sender<Option<u64>>>) -> Self {
         let (mesh_cuts, store_cuts) = (BTreeMap::new(), BTreeMap::new());
@@ -70,58 +71,59 @@ impl Injector {
             mesh_cuts,
             store_cuts,
             rolling: None,
-            orders: Vec::new(),
+            commands: Vec::new(),
             liars: Vec::new(),
             lied: Duration::ZERO,
         }
     }
 
-    /// Begins a fault.
+    /// Starts a fault.
     ///
     /// # Errors
-    /// When the fault names a node or region that the world lacks.
-    pub fn begin(&mut self, site: &mut Site, fault: &Fault) -> anyhow::Result<()> {
+    /// Fails if the fault names a node or region that is not in the world.
+    pub fn begin(&mut self, cluster: &mut Cluster, fault: &Fault) -> anyhow::Result<()> {
         match fault {
-            Fault::Kill { node } => site.kill(node, false),
-            Fault::PowerLoss { node } => site.kill(node, true),
-            Fault::Pause { node } => pause(site, node, true),
+            Fault::Kill { node } => cluster.kill(node, false),
+            Fault::PowerLoss { node } => cluster.kill(node, true),
+            Fault::Pause { node } => pause(cluster, node, true),
             Fault::Clock { node, rate, jump_ms } => {
-                if let Some(machine) = site.machine(node) {
+                if let Some(machine) = cluster.machine(node) {
                     machine.set_clock(*rate, *jump_ms);
                 }
             }
-            Fault::ShutOut { node } => site.shut_out(node, true),
+            Fault::ShutOut { node } => cluster.shut_out(node, true),
             Fault::Liar { node } => self.liars.push(node.clone()),
-            Fault::Drain { node } => drain(site, std::slice::from_ref(node)),
-            Fault::DrainRegion { region } => drain(site, &site.nodes_of(*region)),
+            Fault::Drain { node } => drain(cluster, std::slice::from_ref(node)),
+            Fault::DrainRegion { region } => drain(cluster, &cluster.nodes_of(*region)),
             Fault::LoseRegion { region } => {
-                for node in site.nodes_of(*region) {
-                    site.kill(&node, false);
+                for node in cluster.nodes_of(*region) {
+                    cluster.kill(&node, false);
                 }
-                site.store.crash(*region, Crash::Process);
+                cluster.store.crash(*region, Crash::Process);
             }
-            Fault::FailOver { region } => self.order(site, *region, true),
+            Fault::FailOver { region } => self.command(cluster, *region, true),
             Fault::Cut { a, b, ways, what } => {
-                for way in directions(*a, *b, *ways) {
-                    self.cut(site, way, *what, true);
+                for link in directions(*a, *b, *ways) {
+                    self.cut(cluster, link, *what, true);
                 }
             }
-            Fault::Loss { a, b, share } => both(site, *a, *b, |way, _| way.loss = *share),
+            Fault::Loss { a, b, share } => both(cluster, *a, *b, |link, _| link.loss = *share),
             Fault::Delay { a, b, extra_ms } => {
-                delay(site, *a, *b, Duration::from_millis(*extra_ms))
+                delay(cluster, *a, *b, Duration::from_millis(*extra_ms))
             }
             Fault::ReplicaDown { region, power_loss } => {
-                site.store
+                cluster
+                    .store
                     .crash(*region, if *power_loss { Crash::Machine } else { Crash::Process });
             }
             Fault::SlowDisk { .. } | Fault::LateWrites { .. } | Fault::Diverge { .. } => {
-                self.trouble(site, fault, true)
+                self.trouble(cluster, fault, true)
             }
             Fault::Flap { region, every_ms } => self.flap(*region, Some(*every_ms)),
             Fault::RollingRestart { .. } => {
-                // Dead nodes also return as the new version.
-                site.features = Features::all();
-                let left = site.alive().cloned().collect();
+                // Nodes that are currently down also restart with the new version.
+                cluster.features = Features::all();
+                let left = cluster.alive().cloned().collect();
                 self.rolling = Some(Rolling { left, now: None });
             }
         }
@@ -131,74 +133,74 @@ impl Injector {
     /// Ends a fault.
     ///
     /// # Errors
-    /// When a node does not start.
-    pub fn end(&mut self, site: &mut Site, fault: &Fault) -> anyhow::Result<()> {
+    /// Fails if a node cannot be restarted.
+    pub fn end(&mut self, cluster: &mut Cluster, fault: &Fault) -> anyhow::Result<()> {
         match fault {
-            Fault::Kill { node } | Fault::PowerLoss { node } => site.start(node)?,
-            Fault::Pause { node } => pause(site, node, false),
+            Fault::Kill { node } | Fault::PowerLoss { node } => cluster.start(node)?,
+            Fault::Pause { node } => pause(cluster, node, false),
             Fault::Clock { node, .. } => {
-                if let Some(machine) = site.machine(node) {
+                if let Some(machine) = cluster.machine(node) {
                     machine.set_clock(1.0, 0);
                 }
             }
-            Fault::ShutOut { node } => site.shut_out(node, false),
+            Fault::ShutOut { node } => cluster.shut_out(node, false),
             Fault::Liar { node } => self.liars.retain(|liar| liar != node),
-            Fault::Drain { node } => undrain(site, std::slice::from_ref(node)),
-            Fault::DrainRegion { region } => undrain(site, &site.nodes_of(*region)),
+            Fault::Drain { node } => undrain(cluster, std::slice::from_ref(node)),
+            Fault::DrainRegion { region } => undrain(cluster, &cluster.nodes_of(*region)),
             Fault::LoseRegion { region } => {
-                site.store.restart(*region);
-                for node in site.nodes_of(*region) {
-                    site.start(&node)?;
+                cluster.store.restart(*region);
+                for node in cluster.nodes_of(*region) {
+                    cluster.start(&node)?;
                 }
             }
-            Fault::FailOver { region } => self.order(site, *region, false),
+            Fault::FailOver { region } => self.command(cluster, *region, false),
             Fault::Cut { a, b, ways, what } => {
-                for way in directions(*a, *b, *ways) {
-                    self.cut(site, way, *what, false);
+                for link in directions(*a, *b, *ways) {
+                    self.cut(cluster, link, *what, false);
                 }
             }
             Fault::Loss { a, b, .. } => {
-                both(site, *a, *b, |way, world| way.loss = world.loss(*a, *b))
+                both(cluster, *a, *b, |link, world| link.loss = world.loss(*a, *b))
             }
-            Fault::Delay { a, b, .. } => delay(site, *a, *b, Duration::ZERO),
-            Fault::ReplicaDown { region, .. } => site.store.restart(*region),
+            Fault::Delay { a, b, .. } => delay(cluster, *a, *b, Duration::ZERO),
+            Fault::ReplicaDown { region, .. } => cluster.store.restart(*region),
             Fault::SlowDisk { .. } | Fault::LateWrites { .. } | Fault::Diverge { .. } => {
-                self.trouble(site, fault, false)
+                self.trouble(cluster, fault, false)
             }
             Fault::Flap { region, .. } => self.flap(*region, None),
-            // It ends by itself.
+            // A rolling restart ends when its last node has restarted.
             Fault::RollingRestart { .. } => {}
         }
         Ok(())
     }
 
-    /// Advances faults that take time. Call it at every step.
+    /// Advances the faults that span several steps. Call this at every step.
     ///
     /// # Errors
-    /// When a node does not start.
-    pub fn advance(&mut self, site: &mut Site) -> anyhow::Result<()> {
-        self.give_orders(site);
-        self.lie(site);
+    /// Fails if a node cannot be restarted.
+    pub fn advance(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
+        self.send_commands(cluster);
+        self.lie(cluster);
         let Some(rolling) = &mut self.rolling else { return Ok(()) };
         match rolling.now.take() {
             None => match rolling.left.pop_front() {
                 Some(node) => {
-                    let is_done = stop(site, &node);
-                    rolling.now = Some((node, Stage::Stopping { since: site.now(), is_done }));
+                    let is_done = stop(cluster, &node);
+                    rolling.now = Some((node, Stage::Stopping { since: cluster.now(), is_done }));
                 }
                 None => self.rolling = None,
             },
             Some((node, Stage::Stopping { since, is_done })) => {
-                if is_done.load(Ordering::Relaxed) || site.now() > since + 3 * STOP_TIMEOUT {
-                    site.kill(&node, false);
-                    site.start(&node)?;
-                    rolling.now = Some((node, Stage::Started { since: site.now() }));
+                if is_done.load(Ordering::Relaxed) || cluster.now() > since + 3 * STOP_TIMEOUT {
+                    cluster.kill(&node, false);
+                    cluster.start(&node)?;
+                    rolling.now = Some((node, Stage::Started { since: cluster.now() }));
                 } else {
                     rolling.now = Some((node, Stage::Stopping { since, is_done }));
                 }
             }
             Some((node, Stage::Started { since })) => {
-                if site.now() < since + RESTART_GRACE {
+                if cluster.now() < since + RESTART_GRACE {
                     rolling.now = Some((node, Stage::Started { since }));
                 }
             }
@@ -206,48 +208,48 @@ impl Injector {
         Ok(())
     }
 
-    /// Whether a fault is still in progress.
+    /// Returns whether a rolling restart or an admin command is still in progress.
     #[must_use]
     pub fn is_busy(&self) -> bool {
-        self.rolling.is_some() || !self.orders.is_empty()
+        self.rolling.is_some() || !self.commands.is_empty()
     }
 
-    /// Replaces an earlier order about the region.
-    fn order(&mut self, site: &Site, region: RegionId, is_over: bool) {
-        self.orders.retain(|order| order.region != region);
-        self.orders.push(Order {
+    /// Queues a failover or failback command, replacing any earlier command for the region.
+    fn command(&mut self, cluster: &Cluster, region: RegionId, is_over: bool) {
+        self.commands.retain(|command| command.region != region);
+        self.commands.push(FailoverCommand {
             region,
             is_over,
-            due: site.now(),
+            due: cluster.now(),
             given: 0,
             is_done: Arc::default(),
         });
     }
 
-    fn lie(&mut self, site: &Site) {
-        if self.liars.is_empty() || site.now() < self.lied + LIE_INTERVAL {
+    fn lie(&mut self, cluster: &Cluster) {
+        if self.liars.is_empty() || cluster.now() < self.lied + LIE_INTERVAL {
             return;
         }
-        self.lied = site.now();
+        self.lied = cluster.now();
         for liar in &self.liars {
-            with(site, liar, |mesh, _| mesh.lie());
+            with(cluster, liar, |mesh, _| mesh.lie());
         }
     }
 
-    fn give_orders(&mut self, site: &mut Site) {
-        self.orders.retain(|order| !order.is_done.load(Ordering::Relaxed));
-        let now = site.now();
-        for order in self.orders.iter_mut().filter(|order| order.due <= now) {
-            order.due = now + ORDER_RETRY_INTERVAL;
-            let cores: Vec<NodeId> = site.cores().map(|(node, ..)| node.clone()).collect();
-            let elsewhere = |node: &&NodeId| node.region != order.region;
+    fn send_commands(&mut self, cluster: &mut Cluster) {
+        self.commands.retain(|command| !command.is_done.load(Ordering::Relaxed));
+        let now = cluster.now();
+        for command in self.commands.iter_mut().filter(|command| command.due <= now) {
+            command.due = now + COMMAND_RETRY_INTERVAL;
+            let cores: Vec<NodeId> = cluster.cores().map(|(node, ..)| node.clone()).collect();
+            let elsewhere = |node: &&NodeId| node.region != command.region;
             let others: Vec<&NodeId> = cores.iter().filter(elsewhere).collect();
-            let Some(at) = order.given.checked_rem(others.len()) else { continue };
-            order.given += 1;
+            let Some(at) = command.given.checked_rem(others.len()) else { continue };
+            command.given += 1;
             let (region, is_over, is_done) =
-                (order.region, order.is_over, Arc::clone(&order.is_done));
-            spawn(site, others[at], |_, part| async move {
-                let Part::Core(core) = part else { return };
+                (command.region, command.is_over, Arc::clone(&command.is_done));
+            spawn(cluster, others[at], |_, service| async move {
+                let NodeService::Core(core) = service else { return };
                 let decided = if is_over {
                     core.fail_over(region, true).await
                 } else {
@@ -256,33 +258,39 @@ impl Injector {
                 match decided {
                     Ok(_) => is_done.store(true, Ordering::Relaxed),
                     Err(error) => {
-                        tracing::info!(region = region.0, is_over, %error, "region order not carried out yet, retrying")
+                        tracing::info!(region = region.0, is_over, %error, "failover or failback command did not complete, retrying")
                     }
                 }
             });
         }
     }
 
-    fn cut(&mut self, site: &mut Site, (from, to): (RegionId, RegionId), what: What, is_cut: bool) {
+    fn cut(
+        &mut self,
+        cluster: &mut Cluster,
+        (from, to): (RegionId, RegionId),
+        what: CutTraffic,
+        is_cut: bool,
+    ) {
         let count = |cuts: &mut BTreeMap<(RegionId, RegionId), u32>| {
             let cuts = cuts.entry((from, to)).or_default();
             *cuts = if is_cut { *cuts + 1 } else { cuts.saturating_sub(1) };
             *cuts > 0
         };
-        if what != What::Store {
+        if what != CutTraffic::Store {
             let is_cut = count(&mut self.mesh_cuts);
-            site.fabric.change_way(from, to, |way| way.is_cut = is_cut);
+            cluster.fabric.update_link(from, to, |link| link.is_cut = is_cut);
         }
-        if what != What::Mesh {
+        if what != CutTraffic::Mesh {
             if count(&mut self.store_cuts) {
-                site.store.cut_one_way(from, to);
+                cluster.store.cut_one_way(from, to);
             } else {
-                site.store.heal_one_way(from, to);
+                cluster.store.heal_one_way(from, to);
             }
         }
     }
 
-    fn trouble(&mut self, site: &Site, fault: &Fault, begins: bool) {
+    fn trouble(&mut self, cluster: &Cluster, fault: &Fault, begins: bool) {
         let (Fault::SlowDisk { region, .. }
         | Fault::LateWrites { region, .. }
         | Fault::Diverge { region, .. }) = fault
@@ -301,7 +309,7 @@ impl Injector {
             Fault::Diverge { share, .. } => trouble.lost = if begins { *share } else { 0.0 },
             _ => {}
         }
-        site.store.set_trouble(*region, trouble.clone());
+        cluster.store.set_replica_faults(*region, trouble.clone());
     }
 
     fn flap(&self, region: RegionId, every_ms: Option<u64>) {
@@ -311,82 +319,82 @@ impl Injector {
     }
 }
 
-fn directions(a: RegionId, b: RegionId, ways: Ways) -> Vec<(RegionId, RegionId)> {
+fn directions(a: RegionId, b: RegionId, ways: CutDirection) -> Vec<(RegionId, RegionId)> {
     match ways {
-        Ways::Both => vec![(a, b), (b, a)],
-        Ways::AToB => vec![(a, b)],
+        CutDirection::Both => vec![(a, b), (b, a)],
+        CutDirection::AToB => vec![(a, b)],
     }
 }
 
 fn both(
-    site: &mut Site,
+    cluster: &mut Cluster,
     a: RegionId,
     b: RegionId,
-    change: impl Fn(&mut crate::fabric::Way, &World),
+    change: impl Fn(&mut crate::fabric::LinkState, &World),
 ) {
-    let world = Arc::clone(&site.material.world);
+    let world = Arc::clone(&cluster.resources.world);
     for (from, to) in [(a, b), (b, a)] {
-        site.fabric.change_way(from, to, |way| change(way, &world));
+        cluster.fabric.update_link(from, to, |link| change(link, &world));
     }
 }
 
-fn delay(site: &mut Site, a: RegionId, b: RegionId, extra: Duration) {
-    both(site, a, b, |way, world| way.delay = world.delay(a, b) + extra);
-    let delay = site.material.world.delay(a, b) + extra;
-    site.store.set_delay(a, b, delay);
-    site.store.set_delay(b, a, delay);
+fn delay(cluster: &mut Cluster, a: RegionId, b: RegionId, extra: Duration) {
+    both(cluster, a, b, |link, world| link.delay = world.delay(a, b) + extra);
+    let delay = cluster.resources.world.delay(a, b) + extra;
+    cluster.store.set_delay(a, b, delay);
+    cluster.store.set_delay(b, a, delay);
 }
 
-fn pause(site: &mut Site, node: &NodeId, is_paused: bool) {
-    if let Some(machine) = site.machine(node) {
+fn pause(cluster: &mut Cluster, node: &NodeId, is_paused: bool) {
+    if let Some(machine) = cluster.machine(node) {
         machine.set_paused(is_paused);
     }
 }
 
-/// Drains all at once, so that none injector over to another that drains too.
-fn drain(site: &mut Site, nodes: &[NodeId]) {
+/// Drains `nodes`. All are marked as draining first, so that none hands over to another of them.
+fn drain(cluster: &mut Cluster, nodes: &[NodeId]) {
     for node in nodes {
-        site.material.set_open(node, false);
-        with(site, node, |mesh, _| mesh.set_draining(true));
+        cluster.resources.set_open(node, false);
+        with(cluster, node, |mesh, _| mesh.set_draining(true));
     }
     for node in nodes {
-        spawn(site, node, |_, part| async move {
-            match part {
-                Part::Core(core) => core.drain().await,
-                Part::Edge(edge) => edge.drain(DRAIN_WINDOW).await,
+        spawn(cluster, node, |_, service| async move {
+            match service {
+                NodeService::Core(core) => core.drain().await,
+                NodeService::Edge(edge) => edge.drain(DRAIN_WINDOW).await,
             }
         });
     }
 }
 
-fn undrain(site: &mut Site, nodes: &[NodeId]) {
+fn undrain(cluster: &mut Cluster, nodes: &[NodeId]) {
     for node in nodes {
-        let is_alive = with(site, node, |mesh, _| mesh.set_draining(false));
-        // A paused node processes its orders in order when it resumes.
-        spawn(site, node, |_, part| async move {
-            match part {
-                Part::Core(core) => core.undrain(),
-                Part::Edge(edge) => edge.undrain(),
+        let is_alive = with(cluster, node, |mesh, _| mesh.set_draining(false));
+        // A paused node runs the drain and undrain tasks in order when it resumes.
+        spawn(cluster, node, |_, service| async move {
+            match service {
+                NodeService::Core(core) => core.undrain(),
+                NodeService::Edge(edge) => edge.undrain(),
             }
         });
-        site.material.set_open(node, is_alive.is_some());
+        cluster.resources.set_open(node, is_alive.is_some());
     }
 }
 
-/// Stops a process in order. The flag says when it has ended.
-fn stop(site: &mut Site, node: &NodeId) -> Arc<AtomicBool> {
-    site.material.set_open(node, false);
+/// Shuts a process down gracefully. The returned flag is set when the shutdown is complete.
+fn stop(cluster: &mut Cluster, node: &NodeId) -> Arc<AtomicBool> {
+    cluster.resources.set_open(node, false);
     let is_done = Arc::new(AtomicBool::new(false));
     let done = Arc::clone(&is_done);
-    let spawned = spawn(site, node, |mesh, part| async move {
+    let spawned = spawn(cluster, node, |mesh, service| async move {
         mesh.set_draining(true);
-        match part {
-            Part::Core(core) => {
-                // Shards that nobody takes over in time are dropped, which loses nothing.
+        match service {
+            NodeService::Core(core) => {
+                // Shards that are not taken over in time are released, which loses no data.
                 let _ = tokio::time::timeout(STOP_TIMEOUT, core.drain()).await;
                 core.stop(STOP_TIMEOUT).await;
             }
-            Part::Edge(edge) => {
+            NodeService::Edge(edge) => {
                 let _ = tokio::time::timeout(STOP_TIMEOUT, edge.drain(DRAIN_WINDOW)).await;
                 edge.stop(STOP_TIMEOUT).await;
             }
@@ -400,17 +408,25 @@ fn stop(site: &mut Site, node: &NodeId) -> Arc<AtomicBool> {
     is_done
 }
 
-fn with<T>(site: &Site, node: &NodeId, ask: impl FnOnce(&mesh::Mesh, &Part) -> T) -> Option<T> {
-    let slot = site.running(node)?;
-    slot.as_ref().map(|running| ask(&running.mesh, &running.part))
+fn with<T>(
+    cluster: &Cluster,
+    node: &NodeId,
+    ask: impl FnOnce(&mesh::Mesh, &NodeService) -> T,
+) -> Option<T> {
+    let slot = cluster.running(node)?;
+    slot.as_ref().map(|running| ask(&running.mesh, &running.service))
 }
 
-fn spawn<F>(site: &mut Site, node: &NodeId, task: impl FnOnce(mesh::Mesh, Part) -> F) -> Option<()>
+fn spawn<F>(
+    cluster: &mut Cluster,
+    node: &NodeId,
+    task: impl FnOnce(mesh::Mesh, NodeService) -> F,
+) -> Option<()>
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let (mesh, part) = with(site, node, |mesh, part| (mesh.clone(), part.clone()))?;
-    let handle = site.machine(node)?.handle()?;
-    handle.spawn(task(mesh, part));
+    let (mesh, service) = with(cluster, node, |mesh, service| (mesh.clone(), service.clone()))?;
+    let handle = cluster.machine(node)?.handle()?;
+    handle.spawn(task(mesh, service));
     Some(())
 }

@@ -1,43 +1,42 @@
-//! The ledger of a run: sends, acks, and messages shown to clients. Each entry also enters the
-//! run's hash.
+//! Records the sends, acks and deliveries of a run. Each entry is also added to the run's hash.
 
 mod presence;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use checker::{Checker, Count, Observed, body_hash};
+use parking_lot::{Mutex, MutexGuard};
 use wire::client::event::{AckPayload, MessagePayload};
 use wire::{ClientMsgId, ConversationId, Epoch, MessageId, RegionId, UserId};
 
-use crate::outcome::{Broken, Counts};
+use crate::outcome::{Counts, Violation};
 use crate::timeline::Timeline;
 
-/// Broken invariants kept in words.
+/// Maximum number of invariant violations recorded.
 const BROKEN_MAX: usize = 50;
 
-/// One message, from its sender's side.
+/// The sender's record of one message.
 #[derive(Clone, Debug)]
-pub struct Sent {
+pub struct SendRecord {
     pub conversation: ConversationId,
-    /// By whom.
     pub sender: UserId,
-    /// Its sender's region.
+    /// The sender's region.
     pub region: RegionId,
     pub client_msg_id: ClientMsgId,
-    /// Of the body as it was sent.
+    /// Hash of the original body.
     pub body_hash: u64,
-    /// First handed to a client, virtual milliseconds.
+    /// Time of the first send, in virtual milliseconds.
     pub sent_ms: u64,
-    /// First acknowledged.
+    /// Time of the first ack, in virtual milliseconds.
     pub acked_ms: Option<u64>,
-    /// Refused for good; nobody waits for it.
+    /// Whether the send was permanently rejected, so that no ack is expected.
     pub is_refused: bool,
 }
 
-/// A message shown to a guest, who may see only a part.
+/// A message delivered to a guest, who is allowed to see only part of a conversation.
 #[derive(Clone, Debug)]
-pub struct GuestSaw {
+pub struct GuestDelivery {
     pub user: UserId,
     pub conversation: ConversationId,
     pub ver: u64,
@@ -45,11 +44,11 @@ pub struct GuestSaw {
     pub at_ms: u64,
 }
 
-/// Shared by everyone who sends or watches; cheap to clone.
+/// The record of all client activity, shared by writers and watchers. Cheap to clone.
 #[derive(Clone)]
 pub struct Ledger {
     inner: Arc<Mutex<Inner>>,
-    /// The events of the run.
+    /// The event timeline of the run.
     pub timeline: Timeline,
 }
 
@@ -57,46 +56,46 @@ pub struct Ledger {
 struct Inner {
     origin_ms: u64,
     checker: Checker,
-    sends: BTreeMap<String, Sent>,
+    sends: BTreeMap<String, SendRecord>,
     waiting: BTreeSet<String>,
     /// Conversations that may lose single-region messages until their region returns.
     forkable: BTreeSet<ConversationId>,
-    /// The last epoch and seq of each conversation that was acknowledged or shown.
+    /// The highest acknowledged or delivered (epoch, seq) of each conversation.
     heads: BTreeMap<ConversationId, (u64, u64)>,
-    /// By observer and conversation that they must see completely: the last seq they saw.
+    /// The last (epoch, seq) received by each observer that must see a whole conversation.
     watching: BTreeMap<(String, ConversationId), (u64, u64)>,
-    /// Messages shown to guests.
-    shown: Vec<GuestSaw>,
-    /// The highest read cursor that anybody was shown.
+    /// Messages delivered to guests.
+    shown: Vec<GuestDelivery>,
+    /// The highest read cursor returned to any client, by conversation and user.
     read: BTreeMap<(ConversationId, String), u64>,
-    broken: Vec<Broken>,
+    broken: Vec<Violation>,
     recovered: BTreeSet<String>,
     counts: Counts,
     reconnects: BTreeMap<RegionId, u64>,
-    /// Renames that were acknowledged, by their numbers.
+    /// The numbers of each group's acknowledged renames.
     renamed: BTreeMap<ConversationId, BTreeSet<u32>>,
     for_hash: Vec<u8>,
     presences: presence::Presences,
 }
 
 impl Ledger {
-    /// An empty ledger.
+    /// Creates an empty ledger.
     #[must_use]
     pub fn new(timeline: Timeline) -> Self {
         Self { inner: Arc::default(), timeline }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
-    /// Later times are relative to this moment.
+    /// Sets the time from which reported times are measured.
     pub fn set_origin(&self, origin_ms: u64) {
         self.lock().origin_ms = origin_ms;
         self.timeline.set_origin(origin_ms);
     }
 
-    /// Entries since the last call, for the hash.
+    /// Passes the entries recorded since the last call to `into`, for hashing.
     pub fn drain_for_hash(&self, into: impl FnOnce(&[u8])) {
         let mut inner = self.lock();
         into(&inner.for_hash);
@@ -110,12 +109,12 @@ impl Ledger {
         inner.forkable.insert(conversation);
     }
 
-    /// This observer should see every message of the conversation.
+    /// Requires `observer` to receive every message of the conversation.
     pub fn watches(&self, observer: &str, conversation: ConversationId) {
         self.lock().watching.entry((observer.to_owned(), conversation)).or_default();
     }
 
-    /// Injector this send to a client, as the next of its lane.
+    /// Records a send as the next one in its lane (one sender in one conversation).
     pub fn sending(
         &self,
         (lane, region): (u64, RegionId),
@@ -131,7 +130,7 @@ impl Ledger {
         inner.checker.sent(lane, conversation, sender, id, body);
         inner.counts.sent += 1;
         inner.waiting.insert(name.clone());
-        let sent = Sent {
+        let sent = SendRecord {
             conversation,
             sender: sender.clone(),
             region,
@@ -148,7 +147,7 @@ impl Ledger {
         });
     }
 
-    /// Records an ack, the first or a repeated one.
+    /// Records an ack, which may be a repeated one.
     pub fn acked(
         &self,
         conversation: ConversationId,
@@ -160,14 +159,14 @@ impl Ledger {
         let name = MessageId::derive(&conversation, sender, id).to_string();
         let mut inner = self.lock();
         inner.note(now_ms, "ack", &format!("{name} {} {} {}", ack.seq, ack.epoch, ack.duplicate));
-        let told = wire::command::Ack {
+        let wire_ack = wire::command::Ack {
             seq: ack.seq,
             epoch: Epoch(ack.epoch),
             ts_ms: ack.ts_ms,
             duplicate: ack.duplicate,
             ver: ack.ver.unwrap_or(0),
         };
-        inner.checker.acked(conversation, sender, id, &told);
+        inner.checker.acked(conversation, sender, id, &wire_ack);
         if inner.waiting.remove(&name) {
             inner.counts.acked += 1;
             if let Some(sent) = inner.sends.get_mut(&name) {
@@ -195,7 +194,7 @@ impl Ledger {
         });
     }
 
-    /// Records a final refusal.
+    /// Records that a send was permanently rejected.
     pub fn refused(
         &self,
         conversation: ConversationId,
@@ -218,7 +217,7 @@ impl Ledger {
         );
     }
 
-    /// Records a message shown to an observer, live or in history.
+    /// Records a message delivered to an observer, live or in a history page.
     pub fn shown(
         &self,
         observer: &str,
@@ -247,7 +246,7 @@ impl Ledger {
         }
         let Some(mut observed) = Observed::of_payload(message) else { return };
         if message.deleted || message.edited_ts_ms.is_some() {
-            // The verdict compares what it says now with the log.
+            // The verdict checks the current content against the log instead.
             observed.body_hash = sent_hash;
         }
         inner.checker.observed(observer, conversation, &observed);
@@ -257,11 +256,11 @@ impl Ledger {
         inner.reaches(conversation, (message.epoch, message.seq));
         drop(inner);
         self.timeline.detail(observer, || {
-            format!("is shown seq {} of {}", message.seq, short_conversation(&conversation))
+            format!("receives seq {} of {}", message.seq, short_conversation(&conversation))
         });
     }
 
-    /// Records a message shown to a guest.
+    /// Records a message delivered to a guest.
     pub fn shown_to_guest(
         &self,
         user: &UserId,
@@ -272,10 +271,16 @@ impl Ledger {
         let mut inner = self.lock();
         inner.note(now_ms, user.as_str(), &format!("{} {}", message.message_id, message.ver));
         let (ver, epoch) = (message.ver, Epoch(message.epoch));
-        inner.shown.push(GuestSaw { user: user.clone(), conversation, ver, epoch, at_ms: now_ms });
+        inner.shown.push(GuestDelivery {
+            user: user.clone(),
+            conversation,
+            ver,
+            epoch,
+            at_ms: now_ms,
+        });
     }
 
-    /// How far the members of a conversation were shown to have read by now.
+    /// Returns the highest read cursor observed so far for each member of a conversation.
     #[must_use]
     pub fn shown_as_read(&self, conversation: ConversationId) -> BTreeMap<String, u64> {
         let inner = self.lock();
@@ -283,8 +288,9 @@ impl Ledger {
         of_it.map(|((_, user), seq)| (user.clone(), *seq)).collect()
     }
 
-    /// Records read cursors that a member was shown, by user. Each must be at least what anybody was
-    /// shown before that was asked for. A region that is lost may take cursors with it.
+    /// Records the read cursors returned to a member. No cursor may be below its value in
+    /// `shown_before`, taken before the request, unless a failover can lose the conversation's
+    /// changes.
     pub fn read_up_to(
         &self,
         conversation: ConversationId,
@@ -305,13 +311,13 @@ impl Ledger {
         }
     }
 
-    /// Records a broken invariant.
+    /// Records an invariant violation.
     pub fn broken(&self, invariant: &str, now_ms: u64, what: String) {
         self.timeline.add("the checker", format!("{invariant}: {what}"));
         self.lock().broken(invariant, now_ms, what);
     }
 
-    /// A session broke.
+    /// Records that a client lost its session.
     pub fn reconnecting(&self, who: &str, region: RegionId, why: &str) {
         let mut inner = self.lock();
         *inner.reconnects.entry(region).or_default() += 1;
@@ -320,34 +326,33 @@ impl Ledger {
         self.timeline.detail(who, || format!("lost its session: {why}"));
     }
 
-    /// The `n`-th rename of a group was acknowledged.
+    /// Records that the `n`-th rename of a group was acknowledged.
     pub fn renamed(&self, group: ConversationId, n: u32) {
         let mut inner = self.lock();
         inner.renamed.entry(group).or_default().insert(n);
         inner.counts.agreed += 1;
         drop(inner);
-        self.timeline.detail("an owner", || format!("has renamed {group}, for the {n}th time"));
+        self.timeline.detail("a group owner", || format!("renamed {group} (rename {n})"));
     }
 
-    /// All of them.
+    /// Returns the acknowledged renames of all groups.
     #[must_use]
     pub fn renames(&self) -> BTreeMap<ConversationId, BTreeSet<u32>> {
         self.lock().renamed.clone()
     }
 
-    /// One more of these.
+    /// Updates the run's counters.
     pub fn count(&self, which: impl FnOnce(&mut Counts)) {
         which(&mut self.lock().counts);
     }
 
-    /// Number of unacknowledged sends.
+    /// Returns the number of unacknowledged sends.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.lock().waiting.len()
     }
 
-    /// Observers that lack an acknowledged or otherwise shown message, in words; the first few.
-    /// Empty: none.
+    /// Describes the first few observers that are missing an acknowledged or delivered message.
     #[must_use]
     pub fn behind(&self) -> Vec<String> {
         let inner = self.lock();
@@ -359,7 +364,7 @@ impl Ledger {
         behind.take(5).collect()
     }
 
-    /// The unacknowledged sends, in words; the first few.
+    /// Describes the first few unacknowledged sends.
     #[must_use]
     pub fn unacknowledged(&self) -> Vec<String> {
         let inner = self.lock();
@@ -375,33 +380,33 @@ impl Ledger {
         words.take(5).collect()
     }
 
-    /// Whether this message was acknowledged by then.
+    /// Returns whether the message has been acknowledged.
     #[must_use]
     pub fn is_acked(&self, message_id: &str) -> bool {
         self.lock().sends.get(message_id).is_some_and(|sent| sent.acked_ms.is_some())
     }
 
-    /// All sends, and where and how durable their conversations are.
+    /// Returns the records of all sends.
     #[must_use]
-    pub fn sends(&self) -> Vec<Sent> {
+    pub fn sends(&self) -> Vec<SendRecord> {
         self.lock().sends.values().cloned().collect()
     }
 
-    /// Messages shown to guests.
+    /// Returns the messages delivered to guests.
     #[must_use]
-    pub fn guests_saw(&self) -> Vec<GuestSaw> {
+    pub fn guest_deliveries(&self) -> Vec<GuestDelivery> {
         self.lock().shown.clone()
     }
 
-    /// Sessions that broke, by region.
+    /// Returns the number of lost sessions by region.
     #[must_use]
     pub fn reconnects(&self) -> BTreeMap<RegionId, u64> {
         self.lock().reconnects.clone()
     }
 
-    /// Ends the run, after every observer could see everything: broken invariants and totals.
+    /// Runs the final checks and returns the violations and totals. Call this after convergence.
     #[must_use]
-    pub fn close(&self, now_ms: u64) -> (Vec<Broken>, Counts) {
+    pub fn close(&self, now_ms: u64) -> (Vec<Violation>, Counts) {
         let mut inner = self.lock();
         let watching: Vec<(String, ConversationId)> = inner.watching.keys().cloned().collect();
         for (observer, conversation) in watching {
@@ -439,7 +444,7 @@ impl Inner {
         let at_ms = now_ms.saturating_sub(self.origin_ms);
         self.note(now_ms, invariant, &what);
         if self.broken.len() < BROKEN_MAX {
-            self.broken.push(Broken { invariant: invariant.to_owned(), at_ms, what });
+            self.broken.push(Violation { invariant: invariant.to_owned(), at_ms, what });
         }
     }
 

@@ -1,21 +1,22 @@
-//! The simulator: production edges, cores and SDK clients, unchanged, on virtual time. From the
-//! ground up:
+//! A deterministic simulator that runs the unmodified production edges, cores and SDK clients on
+//! virtual time. The modules, from the lowest layer up:
 //!
-//! | modules | what |
+//! | Modules | Purpose |
 //! |---|---|
-//! | [`hooks`], [`machine`], [`fabric`], [`net`] | clock and randomness, a machine with one process, the links between machines, sockets |
-//! | [`datacenters`], [`nodes`], [`site`] | the store's replicas on a machine of their own, production nodes, and the world of both |
-//! | [`fault`], [`inject`] | the faults, and their injection |
-//! | [`scenario`], [`draw`] | a run described in a file, or drawn from a seed |
-//! | [`workload`] | the simulated clients and their load |
-//! | [`operators`] | moves of conversations under load |
-//! | [`run`], [`explore`] | one run from beginning to end, and many side by side |
-//! | [`ledger`], [`observe`], [`timeline`], [`panics`] | the record of clients, operators and logs |
-//! | [`verdict`], [`outcome`], [`report`] | invariants, figures, and the report page |
-//! | [`mutant`] | the protocol with a step broken on purpose, to test the verdict |
+//! | [`hooks`], [`machine`], [`fabric`], [`net`] | Clocks and randomness, machines, the network between them, and sockets |
+//! | [`datacenters`], [`nodes`], [`cluster`] | Store replicas, production nodes, and the cluster that contains both |
+//! | [`fault`], [`inject`] | Fault definitions and fault injection |
+//! | [`scenario`], [`draw`] | Scenarios, read from a file or generated from a seed |
+//! | [`workload`] | Simulated clients and their load |
+//! | [`operators`] | Conversation moves under load |
+//! | [`run`], [`explore`] | A single run, and many runs in parallel |
+//! | [`ledger`], [`observe`], [`timeline`], [`panics`] | Records of client activity, recovery times, log events and panics |
+//! | [`verdict`], [`outcome`], [`report`] | Invariant checks, statistics and the HTML report |
+//! | [`mutant`] | Deliberate protocol bugs that test the invariant checks |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod cluster;
 pub mod datacenters;
 pub mod draw;
 pub mod explore;
@@ -35,7 +36,6 @@ pub mod panics;
 pub mod report;
 pub mod run;
 pub mod scenario;
-pub mod site;
 pub mod timeline;
 pub mod verdict;
 pub mod workload;

@@ -1,6 +1,6 @@
-//! A machine: an address, clocks, and at most one process on it. The process is a tokio runtime of
-//! its own on paused time, so it can be killed where it stands, stand still while the world goes
-//! on, and have clocks that run wrong.
+//! A simulated machine, with an address, clocks and at most one process. The process is a separate
+//! tokio runtime with paused time, so it can be killed at any await point, be suspended while other
+//! machines run, and have inaccurate clocks.
 
 use std::future::Future;
 use std::net::IpAddr;
@@ -15,36 +15,38 @@ use turmoil_net::HostId;
 use crate::fabric::Fabric;
 use crate::hooks;
 
-/// The wall clock at the start of every run: 1 January 2026.
+/// The wall-clock time at the start of every run: 1 January 2026.
 pub const EPOCH: Duration = Duration::from_secs(1_767_225_600);
-/// Monotonic clocks start here, so that code may look back a little.
+/// Initial value of the monotonic clocks. It is nonzero so that code can subtract from an
+/// `Instant`.
 const UPTIME: Duration = Duration::from_secs(100_000);
 
 pub struct Machine {
-    /// Its name in logs.
+    /// The machine's name in the timeline.
     pub name: String,
     pub ip: IpAddr,
     host: HostId,
     process: Option<Process>,
     is_paused: bool,
-    /// Seconds of its clocks per true second.
+    /// Clock seconds per true second.
     rate: f64,
-    /// Its monotonic clock.
+    /// Time elapsed on the machine's monotonic clock.
     shown: Duration,
-    /// Offset of its wall clock, milliseconds.
+    /// Offset of the wall clock in milliseconds.
     off_ms: i64,
     rng: SmallRng,
 }
 
 struct Process {
     runtime: Runtime,
-    /// Start of the process, by its own clock and by the machine's.
+    /// Start time of the process on the runtime's clock. `began_shown` is the same on the
+    /// machine's.
     began: Instant,
     began_shown: Duration,
 }
 
 impl Machine {
-    /// Off.
+    /// Creates a machine without a process.
     pub fn new(name: String, ip: IpAddr, host: HostId, seed: u64) -> Self {
         let rng = SmallRng::seed_from_u64(seed);
         Self {
@@ -60,22 +62,22 @@ impl Machine {
         }
     }
 
-    /// Whether it has a process, running or paused.
+    /// Returns whether the machine has a process, running or paused.
     #[must_use]
     pub fn is_on(&self) -> bool {
         self.process.is_some()
     }
 
-    /// Whether its process runs.
+    /// Returns whether the machine has a process that is not paused.
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.process.is_some() && !self.is_paused
     }
 
-    /// Starts a process that begins with this task.
+    /// Starts a process with `main` as its first task.
     ///
     /// # Errors
-    /// When no runtime can be made.
+    /// Fails if the runtime cannot be created.
     pub fn start(
         &mut self,
         fabric: &Fabric,
@@ -90,7 +92,7 @@ impl Machine {
             .unhandled_panic(UnhandledPanic::Ignore)
             .build()?;
         let began = runtime.block_on(async {
-            // Timers have whole milliseconds: begin at one.
+            // Timers have millisecond resolution, so align the start to a millisecond.
             tokio::time::sleep(Duration::from_millis(1)).await;
             Instant::now()
         });
@@ -100,7 +102,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Kills the process; its kernel closes the sockets.
+    /// Kills the process. The machine's kernel closes its sockets.
     pub fn kill(&mut self, fabric: &Fabric) {
         self.enter(fabric);
         self.process = None;
@@ -112,25 +114,25 @@ impl Machine {
         self.is_paused = is_paused;
     }
 
-    /// Sets the rate of its clocks, and moves its wall clock.
+    /// Sets the rate of the clocks and shifts the wall clock by `jump_ms`.
     pub fn set_clock(&mut self, rate: f64, jump_ms: i64) {
         self.rate = rate;
         self.off_ms += jump_ms;
     }
 
-    /// The runtime of this process.
+    /// Returns a handle to the process's runtime.
     #[must_use]
     pub fn handle(&self) -> Option<Handle> {
         self.process.as_ref().map(|process| process.runtime.handle().clone())
     }
 
-    /// Number of live tasks.
+    /// Returns the number of live tasks.
     #[must_use]
     pub fn tasks(&self) -> usize {
         self.process.as_ref().map_or(0, |process| process.runtime.metrics().num_alive_tasks())
     }
 
-    /// Runs the machine for this time.
+    /// Runs the machine for one tick of virtual time.
     pub fn run(&mut self, fabric: &Fabric, tick: Duration) {
         self.enter(fabric);
         self.shown += tick.mul_f64(self.rate);
@@ -139,14 +141,14 @@ impl Machine {
         process.runtime.block_on(async {
             let stood = until.saturating_duration_since(Instant::now());
             if stood > 2 * tick.mul_f64(self.rate) {
-                // It was paused: all of that time passes at once.
+                // The process was paused, so all of that time elapses at once.
                 tokio::time::advance(stood - tick.mul_f64(self.rate)).await;
             }
             tokio::time::sleep_until(until).await;
         });
     }
 
-    /// Makes this machine current: its clocks, its sockets.
+    /// Makes this thread use this machine's clocks and sockets.
     fn enter(&self, fabric: &Fabric) {
         fabric.set_current(self.host);
         let off = Duration::from_millis(self.off_ms.unsigned_abs());

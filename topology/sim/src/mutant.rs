@@ -1,12 +1,12 @@
-//! The checker, checked: the protocol with one of its steps broken on purpose.
+//! Mutation testing of the invariant checks: each mutant breaks one protocol step on purpose.
 //!
-//! Most mutants stand between a core and its store, so that everything else is production code.
-//! The others are fail points within nodes, which are compiled into test builds and with the
-//! feature `mutants`.
+//! Most mutants are a layer between a core and its store, so that the nodes run unmodified
+//! production code. The others are fail points inside the nodes, which are compiled only into test
+//! builds and with the `mutants` feature.
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
@@ -14,6 +14,7 @@ use bytes::Bytes;
 use clap::ValueEnum;
 use conversation::log::LogRow;
 use conversation::shard::{Cas, Nonce};
+use parking_lot::{Mutex, MutexGuard};
 use rand::Rng as _;
 use store::simulated::Simulated;
 use store::{Mark, Store, StoreError};
@@ -21,67 +22,67 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use wire::{Epoch, Position, RegionId, ShardId, Slot};
 
-/// The broken step.
+/// A protocol step to break.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Mutant {
-    /// The owner acknowledges without a read of the fence.
+    /// The owner acknowledges without reading the fence.
     NoFenceRead,
-    /// A claimant reads the marks and the tail before it has raised the fence.
+    /// A claimant reads the marks and the tail before it raises the fence.
     TailReadBeforeFence,
-    /// A claimant keeps the tail without writing it again.
+    /// A claimant keeps the tail without rewriting it.
     NoRewrite,
-    /// The fence is the last value written, not the highest.
+    /// The fence holds the last value written instead of the highest.
     FenceNotMax,
-    /// The seal is written although another core has claimed the shard since.
+    /// A seal succeeds after another core has claimed the shard.
     SealNotConditional,
     /// A slot counts as durable once a later one is.
     AcksOutOfOrder,
-    /// A new owner forgets sends from before its term.
+    /// A new owner does not deduplicate sends from earlier terms.
     DedupeForgotten,
     /// The feed publishes changes before they are committed.
     FeedPastTheMark,
-    /// An edge that watches again continues with the newest change and skips those between.
+    /// An edge resubscribes at the newest change and skips the ones that it missed.
     GapSkipped,
-    /// An edge whose stream to the owner broke does not renew its watches.
+    /// An edge does not resubscribe after its stream to the owner breaks.
     InterestLost,
-    /// An edge at which a session goes on forgets who gets its conversations.
+    /// An edge loses the subscribers of a resumed session's conversations.
     InterestLostOnResume,
-    /// An edge does not watch a moved conversation at its new home.
+    /// An edge does not subscribe to a moved conversation at its new home.
     MoveNotFollowed,
-    /// A new owner does not continue the moves of the previous one.
+    /// A new owner does not continue its predecessor's moves.
     MoveForgotten,
-    /// The owner of a single-region shard mistakes its own projections for those of every region.
+    /// The owner of a single-region shard assumes that every region has its local projections.
     HereIsEverywhere,
-    /// A claimant revokes a timed lease before it must have expired.
+    /// A claimant revokes a timed lease before it is certain to have expired.
     LeaseNotWaitedFor,
-    /// A salvaged change returns without its mark.
+    /// A salvaged change is not marked as recovered.
     SalvageUnflagged,
-    /// A core that hears nobody takes shards from owners that live.
+    /// An isolated core claims shards from live owners.
     AloneIsEnough,
-    /// A node believes what others say about third ones that it hears itself.
+    /// A node accepts gossip that contradicts its own links.
     LiarIsBelieved,
-    /// A core stamps by its own clock, whatever those of the others say.
+    /// A core timestamps messages with its own clock even if its peers disagree with it.
     OwnClockIsEnough,
-    /// An owner trims what takeovers, followers and consumers still read.
+    /// An owner trims frames that takeovers, followers and consumers still need.
     TrimsWhatIsRead,
-    /// Of two receipts the one that was committed last counts, not the higher one.
+    /// The latest receipt wins instead of the highest.
     CursorMovesBack,
-    /// A presence hub never forgets whom an edge had that is gone. Shows in a world of two edges a
+    /// A presence hub keeps the users of a failed edge. Detecting this requires two edges per
     /// region.
     GhostsStay,
-    /// A region answers a page from whatever rows it has.
+    /// A replica serves a page without checking that it is complete.
     ShowsWhatIsHere,
-    /// The row of an edit hides that of a deletion soon after it.
+    /// An edit's row hides a deletion that closely follows it.
     EditOvertakesDelete,
-    /// A new owner does not know who has reacted to a message.
+    /// A new owner does not load the existing reactions to a message.
     ReactionCountedTwice,
 }
 
-/// At least one of this many seeds, counted from 1, catches each mutant.
+/// Each mutant must be detected by at least one seed from 1 to this value.
 pub const SEEDS_MAX: u64 = 120;
 
 impl Mutant {
-    /// The fail point that breaks it; none: the store's handle breaks it.
+    /// Returns the mutant's fail point, or `None` if it is implemented in the store layer.
     #[must_use]
     pub fn fail_point(self) -> Option<&'static str> {
         match self {
@@ -107,10 +108,10 @@ impl Mutant {
         }
     }
 
-    /// Enables this mutant's fail point for all runs of the process, and disables the others.
+    /// Enables the mutant's fail point for all runs in this process, and disables the others.
     ///
     /// # Errors
-    /// When this program was built without fail points.
+    /// Fails if the mutant needs a fail point and the binary was built without them.
     pub fn arm(mutant: Option<Self>) -> anyhow::Result<()> {
         for other in Self::value_variants().iter().filter_map(|mutant| mutant.fail_point()) {
             fail::remove(other);
@@ -121,33 +122,34 @@ impl Mutant {
         };
         if !fail::has_failpoints() {
             bail!(
-                "{mutant} is a fail point, and this program has none: build it with `--features hearth-sim/mutants`"
+                "{mutant} needs fail points, which this binary does not have: build it with \
+                 `--features hearth-sim/mutants`"
             );
         }
         fail::cfg(point, "return").map_err(anyhow::Error::msg)
     }
 }
 
-/// One broken step, for all cores of a run.
+/// The active mutant and its state, shared by all cores of a run.
 pub struct Mutation {
     mutant: Mutant,
     store: Arc<Simulated>,
-    memory: Mutex<Memory>,
+    memory: Mutex<MutationState>,
 }
 
 #[derive(Default)]
-struct Memory {
-    /// By region: the values that a claimant has read too early.
-    early: BTreeMap<(RegionId, ShardId), Early>,
-    /// Terms begun by each region.
+struct MutationState {
+    /// The values that each region's claimant has read before raising the fence.
+    early: BTreeMap<(RegionId, ShardId), EarlyRead>,
+    /// The epoch that each region last claimed for each shard.
     claimed: BTreeMap<(RegionId, ShardId), Epoch>,
     fences: BTreeMap<ShardId, Epoch>,
-    /// The highest slot of a term that was confirmed.
+    /// The highest confirmed slot of each term.
     durable: BTreeMap<(ShardId, Epoch), watch::Sender<u64>>,
 }
 
-/// The tail of a log, with the marks that a claimant compares it with.
-struct Early {
+/// The tail of a log and the marks that a claimant compares it with.
+struct EarlyRead {
     tail: Vec<LogRow>,
     marks: [(Mark, Option<Position>); 2],
 }
@@ -158,11 +160,11 @@ impl Mutation {
         Arc::new(Self { mutant, store, memory: Mutex::default() })
     }
 
-    fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+    fn memory(&self) -> MutexGuard<'_, MutationState> {
+        self.memory.lock()
     }
 
-    /// Whether the dedupe memory is lost.
+    /// Returns whether the store should hide deduplication records.
     #[must_use]
     pub fn forgets(&self) -> bool {
         self.mutant == Mutant::DedupeForgotten
@@ -199,15 +201,15 @@ impl Mutation {
             let checkpoint = store.mark(shard, &Mark::Checkpoint).await?;
             let committed = store.mark(shard, &Mark::Committed).await?;
             let marks = [(Mark::Checkpoint, checkpoint), (Mark::Committed, committed)];
-            self.memory().early.insert((region, shard), Early { tail, marks });
-            // A claimant may be this slow: its order is wrong, not its pace.
+            self.memory().early.insert((region, shard), EarlyRead { tail, marks });
+            // A correct claimant may be this slow too. Only the order of the steps is wrong.
             let slow = Duration::from_millis(rand::rng().random_range(300..2_500));
             sleep(slow).await;
         }
         store.write_fence(shard, epoch).await?;
         if self.mutant == Mutant::FenceNotMax {
             self.memory().fences.insert(shard, epoch);
-            // The same write again, late, as a network may deliver it.
+            // Replay the write later, as the network might.
             for _ in 0..3 {
                 let late = Duration::from_millis(rand::rng().random_range(500..15_000));
                 let this = Arc::clone(&self);
@@ -220,7 +222,7 @@ impl Mutation {
         Ok(())
     }
 
-    /// A claimant reads the tail. None: from the store.
+    /// Returns the tail that the claimant read early, or `None` if it should read the store.
     pub(crate) fn tail(
         &self,
         region: RegionId,
@@ -233,7 +235,7 @@ impl Mutation {
         Some(early.tail.iter().filter(|row| row.at.slot >= from).take(limit).cloned().collect())
     }
 
-    /// A claimant reads a mark. None: from the store.
+    /// Returns the mark that the claimant read early, or `None` if it should read the store.
     pub(crate) fn mark(
         &self,
         region: RegionId,
@@ -302,7 +304,7 @@ impl Mutation {
     ) -> Result<Cas, StoreError> {
         self.memory().early.remove(&(region, shard));
         if self.mutant == Mutant::SealNotConditional {
-            // A claimant may be this slow.
+            // A correct claimant may be this slow too.
             let slow = Duration::from_millis(rand::rng().random_range(0..4_000));
             sleep(slow).await;
             return self.store.seal_blindly(region, shard, epoch, start).await;

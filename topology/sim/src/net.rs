@@ -1,5 +1,5 @@
-//! The sockets of simulated nodes: turmoil-net's, behind the [`net::Net`] that production nodes ask
-//! for theirs. quinn, rustls, axum and the WebSockets above it are the real ones.
+//! Implements [`net::Net`] with turmoil-net's simulated sockets. The quinn, rustls, axum and
+//! WebSocket layers above them are the real ones.
 
 use std::future::Future;
 use std::io;
@@ -13,7 +13,7 @@ use net::tcp::VirtualListener;
 use net::{Listener, Net, Stream, Udp, VirtualUdp};
 use turmoil_net::shim::tokio::net::{TcpListener, TcpStream, UdpSocket};
 
-/// The sockets of the current machine.
+/// Creates sockets on the current machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SimNet;
 
@@ -23,11 +23,11 @@ impl Net for SimNet {
         let bound = UdpSocket::bind(bind)
             .now_or_never()
             .unwrap_or_else(|| Err(io::ErrorKind::WouldBlock.into()));
-        Ok(Udp::Virtual(Box::new(Datagrams(bound?))))
+        Ok(Udp::Virtual(Box::new(SimUdpSocket(bound?))))
     }
 
     async fn listen(&self, bind: SocketAddr) -> io::Result<Listener> {
-        Ok(Listener::virtual_listener(Listening(TcpListener::bind(bind).await?)))
+        Ok(Listener::virtual_listener(SimListener(TcpListener::bind(bind).await?)))
     }
 
     async fn connect(&self, to: SocketAddr) -> io::Result<Stream> {
@@ -41,11 +41,11 @@ impl Net for SimNet {
 }
 
 #[derive(Debug)]
-struct Datagrams(UdpSocket);
+struct SimUdpSocket(UdpSocket);
 
-impl VirtualUdp for Datagrams {
+impl VirtualUdp for SimUdpSocket {
     fn send(&self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
-        // A datagram too large for the link is lost, as at a router that may not fragment.
+        // An oversized datagram is dropped, as by a router that is not allowed to fragment it.
         let _ = self.0.try_send_to(datagram, to);
         Ok(())
     }
@@ -55,7 +55,7 @@ impl VirtualUdp for Datagrams {
         cx: &mut Context<'_>,
         buf: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>> {
-        // The future holds no state, so a new one each time is equivalent.
+        // The future holds no state, so it can be recreated on every poll.
         pin!(self.0.recv_from(buf)).poll(cx)
     }
 
@@ -64,10 +64,10 @@ impl VirtualUdp for Datagrams {
     }
 }
 
-struct Listening(TcpListener);
+struct SimListener(TcpListener);
 
 #[async_trait]
-impl VirtualListener for Listening {
+impl VirtualListener for SimListener {
     async fn accept(&mut self) -> io::Result<(Stream, SocketAddr)> {
         let (stream, from) = self.0.accept().await?;
         Ok((Stream::boxed(stream), from))

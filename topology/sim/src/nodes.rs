@@ -1,10 +1,9 @@
-//! The nodes of the world: the production core and edge, put together as `hearth up` does it, on
-//! simulated machines.
+//! Runs production cores and edges on simulated machines, assembled as `hearth up` does.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use auth::{DevIssuer, StreamKey, Verifier, VerifierOptions};
@@ -13,7 +12,8 @@ use core_region::{Core, CoreOptions, InboxNotifier};
 use edge::{Edge, EdgeContext, EdgeOptions};
 use mesh::{Identity, Mesh, MeshCa, MeshOptions};
 use net::Net as _;
-use region_cache::Regional;
+use parking_lot::{Mutex, MutexGuard};
+use region_cache::RegionCache;
 use store::Store;
 use topology::World;
 use wire::version::Features;
@@ -21,57 +21,59 @@ use wire::{NodeId, NodeRole, RegionId};
 
 use crate::net::SimNet;
 
-/// Port of every node's mesh.
+/// Mesh port of every node.
 const MESH_PORT: u16 = 7_000;
-/// Port for clients.
+/// First port on which an edge tries to listen for clients.
 const CLIENT_PORT: u16 = 8_080;
 
-/// Processes that one edge may run, one after the other.
-const LIVES_MAX: u16 = 200;
+/// Maximum number of times that an edge can be started in one run.
+const INCARNATIONS_MAX: u16 = 200;
 
 /// A running node.
-pub struct Running {
-    /// Its place in the mesh.
+pub struct RunningNode {
+    /// The node's mesh handle.
     pub mesh: Mesh,
-    pub part: Part,
+    pub service: NodeService,
 }
 
-/// A node's role.
+/// The service that a node runs, depending on its role.
 #[derive(Clone)]
-pub enum Part {
-    /// It orders messages.
+pub enum NodeService {
+    /// Sequences messages.
     Core(Core),
-    /// It ends WebSockets.
+    /// Terminates client connections.
     Edge(Edge),
 }
 
-/// Filled when a node has started, emptied when it dies.
-pub type Slot = Arc<Mutex<Option<Running>>>;
+/// Holds a node from the time it has started until it is killed.
+pub type NodeSlot = Arc<Mutex<Option<RunningNode>>>;
 
-/// Shared by all nodes: world, keys, certificates.
-pub struct Material {
-    /// The world, the same for all.
+/// The world, keys and certificates that all nodes share.
+pub struct NodeResources {
     pub world: Arc<World>,
-    /// Signs the tokens of clients.
+    /// Signs client tokens.
     pub issuer: DevIssuer,
     verifier: Arc<Verifier>,
     identities: BTreeMap<NodeId, Identity>,
-    /// What the edges of each region share. It outlives them, as a server would.
-    regional: BTreeMap<RegionId, Regional>,
+    /// The state that each region's edges share. It survives their restarts, as an external server
+    /// would.
+    regional: BTreeMap<RegionId, RegionCache>,
     open_edges: Mutex<BTreeMap<NodeId, String>>,
     urls: Mutex<BTreeMap<NodeId, String>>,
 }
 
-impl Material {
-    /// Makes keys and certificates.
+impl NodeResources {
+    /// Generates keys and certificates for all nodes.
     ///
     /// # Errors
-    /// When keys or certificates cannot be made.
-    pub fn gather(world: Arc<World>) -> anyhow::Result<Self> {
+    /// Fails if a key or certificate cannot be generated.
+    pub fn generate(world: Arc<World>) -> anyhow::Result<Self> {
         let ca = MeshCa::create()?;
         let mut identities = BTreeMap::new();
         for node in world.nodes() {
-            let identity = ca.issue(&node).with_context(|| format!("a certificate for {node}"))?;
+            let identity = ca
+                .issue(&node)
+                .with_context(|| format!("cannot issue a certificate for {node}"))?;
             identities.insert(node, identity);
         }
         let issuer = DevIssuer::from_seed(rand::random());
@@ -82,7 +84,7 @@ impl Material {
             stream: StreamKey::from_seed(rand::random()),
         };
         let verifier = Arc::new(Verifier::new(options)?);
-        let regional = world.regions.iter().map(|region| (region.id, Regional::in_process()));
+        let regional = world.regions.iter().map(|region| (region.id, RegionCache::in_process()));
         Ok(Self {
             regional: regional.collect(),
             world,
@@ -95,21 +97,21 @@ impl Material {
     }
 
     fn open(&self) -> MutexGuard<'_, BTreeMap<NodeId, String>> {
-        self.open_edges.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open_edges.lock()
     }
 
     fn urls(&self) -> MutexGuard<'_, BTreeMap<NodeId, String>> {
-        self.urls.lock().unwrap_or_else(PoisonError::into_inner)
+        self.urls.lock()
     }
 
-    /// The address of an edge, or its last one: a name server's answer.
+    /// Returns the current or most recent URL of an edge, as DNS would.
     #[must_use]
     pub fn edge_url(&self, node: &NodeId) -> String {
         let known = self.urls().get(node).cloned();
         known.unwrap_or_else(|| format!("http://{}", SocketAddr::new(node_ip(node), CLIENT_PORT)))
     }
 
-    /// Opens or closes the node for new clients.
+    /// Sets whether the node is advertised to new clients.
     pub fn set_open(&self, node: &NodeId, is_open: bool) {
         if is_open && node.role == NodeRole::Edge {
             let url = self.edge_url(node);
@@ -124,7 +126,7 @@ impl Material {
     }
 }
 
-/// The address of a node's machine.
+/// Returns the IP address of a node's machine.
 #[must_use]
 pub fn node_ip(node: &NodeId) -> IpAddr {
     let n = node.name.as_str().parse().unwrap_or(0);
@@ -132,73 +134,75 @@ pub fn node_ip(node: &NodeId) -> IpAddr {
     ip(node.region, role, n)
 }
 
-/// The address of the machine of a region's clients.
+/// Returns the IP address of the machine that runs a region's clients.
 #[must_use]
 pub fn clients_ip(region: RegionId) -> IpAddr {
     ip(region, 9, 1)
 }
 
-/// An address that encodes region and role. A world has fewer than 256 regions. With more, two
-/// machines would get one address, which the network refuses at the start.
+/// Returns an address that encodes the region and role. A world has fewer than 256 regions. With
+/// more, two machines would share an address, which the network rejects at startup.
 fn ip(region: RegionId, role: u8, n: u8) -> IpAddr {
     Ipv4Addr::new(10, u8::try_from(region.0).unwrap_or(u8::MAX), role, n).into()
 }
 
-/// Options of one incarnation of a node.
+/// Options for one incarnation of a node.
 #[derive(Clone, Debug)]
-pub struct Life {
-    /// Seed of its mesh's random choices.
+pub struct IncarnationOptions {
+    /// Seed for the mesh's random choices.
     pub seed: u64,
-    /// What it can do.
+    /// The protocol features that the node supports.
     pub features: Features,
 }
 
-/// The first task of a node's process: assembles the node and reports that it runs.
+/// The main task of a node's process. Assembles the node and stores it in `slot`.
 pub async fn main(
-    material: Arc<Material>,
+    resources: Arc<NodeResources>,
     node: NodeId,
-    life: Life,
+    incarnation: IncarnationOptions,
     store: Arc<dyn Store>,
-    slot: Slot,
+    slot: NodeSlot,
 ) {
-    match assemble(&material, &node, life, store).await {
+    match assemble(&resources, &node, incarnation, store).await {
         Ok(running) => {
-            material.set_open(&node, true);
-            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(running);
+            resources.set_open(&node, true);
+            *slot.lock() = Some(running);
         }
-        Err(error) => tracing::error!(%node, error = format!("{error:#}"), "node did not start"),
+        Err(error) => {
+            tracing::error!(%node, error = format!("{error:#}"), "simulated node failed to start")
+        }
     }
 }
 
 async fn assemble(
-    material: &Arc<Material>,
+    resources: &Arc<NodeResources>,
     node: &NodeId,
-    life: Life,
+    incarnation: IncarnationOptions,
     store: Arc<dyn Store>,
-) -> anyhow::Result<Running> {
+) -> anyhow::Result<RunningNode> {
     let address = |node: &NodeId| SocketAddr::new(node_ip(node), MESH_PORT);
-    let identity = material.identities.get(node).context("a node of the world")?.clone();
+    let identity = resources.identities.get(node).context("the node is not in the world")?.clone();
     let mut options = MeshOptions::new(node.clone(), identity, address(node), Arc::new(SimNet));
-    let others = material.world.nodes().into_iter().filter(|other| other != node);
+    let others = resources.world.nodes().into_iter().filter(|other| other != node);
     options.peers = others.map(|other| (other.clone(), address(&other))).collect();
-    options.admission.named = Some(material.world.nodes().into_iter().collect());
-    options.world = material.world.claim();
-    options.seed = life.seed;
-    options.features = life.features;
+    options.admission.named = Some(resources.world.nodes().into_iter().collect());
+    options.world = resources.world.claim();
+    options.seed = incarnation.seed;
+    options.features = incarnation.features;
     let mesh = Mesh::start(options)?;
-    let world = Arc::clone(&material.world);
-    let part = match node.role {
+    let world = Arc::clone(&resources.world);
+    let service = match node.role {
         NodeRole::Core => {
             let consumers = Consumers::new().with(InboxNotifier::of_core());
             let options = CoreOptions::new(node.clone(), world, mesh.clone(), store, consumers);
-            Part::Core(Core::start(options))
+            NodeService::Core(Core::start(options))
         }
         NodeRole::Worker => unreachable!("a world starts with cores and edges only"),
         NodeRole::Edge => {
             let listener = listen(node_ip(node)).await?;
             let public_url = format!("http://{}", listener.local_addr()?);
-            material.urls().insert(node.clone(), public_url.clone());
-            let lookup = Arc::clone(material);
+            resources.urls().insert(node.clone(), public_url.clone());
+            let lookup = Arc::clone(resources);
             let edges = Arc::new(move || lookup.edges_open());
             let context =
                 EdgeContext { node: node.clone(), world, mesh: mesh.clone(), listener, edges };
@@ -208,23 +212,23 @@ async fn assemble(
                 tls: None,
                 proxies: edge::Proxies::default(),
                 public_url,
-                verifier: Arc::clone(&material.verifier),
+                verifier: Arc::clone(&resources.verifier),
                 origins: Arc::new(|_| true),
                 dev_login: None,
-                regional: material.regional.get(&node.region).cloned().unwrap_or_default(),
+                regional: resources.regional.get(&node.region).cloned().unwrap_or_default(),
                 limits: edge::Limits::default(),
             };
-            Part::Edge(Edge::start(context, options)?)
+            NodeService::Edge(Edge::start(context, options)?)
         }
     };
-    Ok(Running { mesh, part })
+    Ok(RunningNode { mesh, service })
 }
 
-/// Listens on the first port that no connection of an earlier process holds. In the simulated
-/// kernel a half-closed connection holds its port for ever.
+/// Listens on the first port that is not held by a connection of an earlier process. In the
+/// simulated kernel, a half-closed connection holds its port forever.
 async fn listen(ip: IpAddr) -> io::Result<net::Listener> {
     let mut last = io::ErrorKind::AddrInUse.into();
-    for port in CLIENT_PORT..CLIENT_PORT + LIVES_MAX {
+    for port in CLIENT_PORT..CLIENT_PORT + INCARNATIONS_MAX {
         match SimNet.listen(SocketAddr::new(ip, port)).await {
             Ok(listener) => return Ok(listener),
             Err(error) => last = error,

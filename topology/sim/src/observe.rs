@@ -1,5 +1,5 @@
-//! An operator's measurements: samples the live cores, and records when a lost region was detected,
-//! when its shards were served again, what was at risk, what waited.
+//! Measures recovery by sampling the live cores: when the loss of a region is detected, when its
+//! shards are served again, how much data is at risk, and how many sends are waiting.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -11,46 +11,47 @@ use wire::change::Event;
 use wire::command::message_id;
 use wire::{Durability, NodeId, NodeRole, RegionId, ShardId, ZoneId};
 
+use crate::cluster::Cluster;
 use crate::fault::Fault;
 use crate::ledger::Ledger;
-use crate::site::Site;
 
 /// Sampling interval.
 pub const OBSERVE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Time in which a claim ends that began before its core was shut out.
+/// Time allowed for a claim to finish if it started before its core was isolated.
 const SHUT_OUT_GRACE: Duration = Duration::from_secs(1);
 
-/// A conversation's promise: its durability and zone.
-pub type Promise = (Durability, ZoneId);
+/// The durability class and zone of a conversation.
+pub type DurabilityScope = (Durability, ZoneId);
 
-/// A lost or drained region, as the others see it.
+/// The loss or drain of a region, as observed by the other regions.
 #[derive(Clone, Debug)]
-pub struct Absence {
+pub struct RegionOutage {
     pub region: RegionId,
-    /// It drains, and was not killed.
+    /// Whether the region was drained rather than killed.
     pub is_drain: bool,
-    /// Its loss, virtual milliseconds since the start.
+    /// Start of the outage, in virtual milliseconds since the start of the run.
     pub from_ms: u64,
     pub to_ms: Option<u64>,
-    /// Time at which every live core elsewhere knew.
+    /// Time at which every live core in the other regions had detected the outage.
     pub noticed_ms: Option<u64>,
-    /// Time at which all its multi-region shards were served elsewhere.
+    /// Time at which other regions served all of the region's multi-region shards.
     pub served_ms: Option<u64>,
-    /// Acknowledged messages that stood nowhere else, and the oldest's age, milliseconds.
-    pub at_risk: BTreeMap<Promise, (u64, u64)>,
+    /// Number of acknowledged messages stored only in this region, and the age of the oldest in
+    /// milliseconds.
+    pub at_risk: BTreeMap<DurabilityScope, (u64, u64)>,
 }
 
-/// Somebody who is shut out, or lies.
-struct Stranger {
-    /// None: it lies.
+/// An active fault that isolates a core or makes a node send false gossip.
+struct MembershipFault {
+    /// The isolated core, or `None` for false gossip.
     shut_out: Option<NodeId>,
     since: Duration,
 }
 
-impl Stranger {
-    /// Whether a term that this node begins now is one too many. A claim under way when a core is
-    /// shut out may still end.
+impl MembershipFault {
+    /// Returns whether it is illegitimate for `node` to start a term now. A claim that was in
+    /// progress when the core was isolated may still finish.
     fn usurps(&self, node: &NodeId, now: Duration) -> bool {
         let is_it = self.shut_out.as_ref().is_none_or(|shut_out| shut_out == node);
         is_it && now > self.since + SHUT_OUT_GRACE
@@ -59,36 +60,36 @@ impl Stranger {
 
 #[derive(Default)]
 pub struct Observer {
-    /// So far.
-    pub absences: Vec<Absence>,
-    /// Sends that waited at the end of each second since the load began.
+    /// The region outages so far.
+    pub outages: Vec<RegionOutage>,
+    /// Number of unacknowledged sends at the end of each second of the load.
     pub waiting: Vec<u64>,
     terms: BTreeMap<ShardId, u64>,
-    /// Terms that began after the first of their shard.
+    /// Number of terms, excluding the first term of each shard.
     pub takeovers: u64,
-    /// Terms that began although their shard's owner lived, because somebody was shut out or lied.
-    /// They count only where nothing else was amiss.
+    /// Takeovers from a live owner that were caused by an isolated core or false gossip. They are
+    /// violations only in scenarios without other faults.
     pub usurped: Vec<String>,
-    strangers: Vec<Stranger>,
-    /// Most tasks that lived on one node at once, and on which.
+    membership_faults: Vec<MembershipFault>,
+    /// The peak number of tasks on any node, and that node's name.
     pub most_tasks: (usize, String),
 }
 
 impl Observer {
-    /// Records the loss of a region. Call it before the loss.
-    pub fn leaves(&mut self, site: &Site, ledger: &Ledger, region: RegionId, is_drain: bool) {
-        let at_risk = if is_drain { BTreeMap::new() } else { at_risk(site, ledger, region) };
+    /// Records the loss or drain of a region. Call this before injecting the fault.
+    pub fn leaves(&mut self, cluster: &Cluster, ledger: &Ledger, region: RegionId, is_drain: bool) {
+        let at_risk = if is_drain { BTreeMap::new() } else { at_risk(cluster, ledger, region) };
         for ((class, _), (count, _)) in &at_risk {
             if *class == Durability::MultiRegion && *count > 0 {
                 let what =
                     format!("{count} acknowledged multi-region messages stand in one region only");
-                ledger.broken("durability", millis(site.now()), what);
+                ledger.broken("durability", millis(cluster.now()), what);
             }
         }
-        self.absences.push(Absence {
+        self.outages.push(RegionOutage {
             region,
             is_drain,
-            from_ms: millis(site.now()),
+            from_ms: millis(cluster.now()),
             to_ms: None,
             noticed_ms: None,
             served_ms: None,
@@ -96,77 +97,83 @@ impl Observer {
         });
     }
 
-    /// And is back.
+    /// Records that a region has returned.
     pub fn returns(&mut self, now: Duration, region: RegionId) {
-        for absence in self
-            .absences
+        for outage in self
+            .outages
             .iter_mut()
-            .filter(|absence| absence.region == region && absence.to_ms.is_none())
+            .filter(|outage| outage.region == region && outage.to_ms.is_none())
         {
-            absence.to_ms = Some(millis(now));
+            outage.to_ms = Some(millis(now));
         }
     }
 
-    /// Looks.
-    pub fn look(&mut self, site: &Site) {
-        let now_ms = millis(site.now());
-        if let Some((tasks, node)) = site.most_tasks()
+    /// Samples the task counts, terms and recovery progress of the cluster.
+    pub fn sample(&mut self, cluster: &Cluster) {
+        let now_ms = millis(cluster.now());
+        if let Some((tasks, node)) = cluster.most_tasks()
             && tasks > self.most_tasks.0
         {
             self.most_tasks = (tasks, node.to_string());
         }
-        self.count_terms(site);
-        for absence in self.absences.iter_mut().filter(|absence| absence.to_ms.is_none()) {
-            if absence.noticed_ms.is_none() && is_noticed(site, absence) {
-                absence.noticed_ms = Some(now_ms);
+        self.count_terms(cluster);
+        for outage in self.outages.iter_mut().filter(|outage| outage.to_ms.is_none()) {
+            if outage.noticed_ms.is_none() && is_noticed(cluster, outage) {
+                outage.noticed_ms = Some(now_ms);
             }
-            if absence.served_ms.is_none() && is_served_elsewhere(site, absence.region) {
-                absence.served_ms = Some(now_ms);
+            if outage.served_ms.is_none() && is_served_elsewhere(cluster, outage.region) {
+                outage.served_ms = Some(now_ms);
             }
         }
     }
 
-    fn count_terms(&mut self, site: &Site) {
-        for (node, _, core) in site.cores() {
+    fn count_terms(&mut self, cluster: &Cluster) {
+        for (node, _, core) in cluster.cores() {
             for shard in core.status().serving() {
                 let last = self.terms.entry(shard.shard).or_insert(shard.epoch);
-                // An owner that is replaced may not know it yet.
+                // A replaced owner may still report its old epoch.
                 if *last >= shard.epoch {
                     continue;
                 }
                 *last = shard.epoch;
                 self.takeovers += 1;
-                if self.strangers.iter().any(|stranger| stranger.usurps(node, site.now())) {
+                if self
+                    .membership_faults
+                    .iter()
+                    .any(|membership_fault| membership_fault.usurps(node, cluster.now()))
+                {
                     self.usurped.push(format!("{node} took {}", shard.shard));
                 }
             }
         }
     }
 
-    /// Somebody is shut out or lies from now on, or no more.
-    pub fn stranger(&mut self, fault: &Fault, now: Duration, begins: bool) {
+    /// Records the start or end of a [`Fault::ShutOut`] or [`Fault::Liar`]. Ignores other faults.
+    pub fn membership_fault(&mut self, fault: &Fault, now: Duration, begins: bool) {
         let shut_out = match fault {
             Fault::ShutOut { node } => Some(node.clone()),
             Fault::Liar { .. } => None,
             _ => return,
         };
         if begins {
-            self.strangers.push(Stranger { shut_out, since: now });
-        } else if let Some(n) = self.strangers.iter().position(|one| one.shut_out == shut_out) {
-            self.strangers.remove(n);
+            self.membership_faults.push(MembershipFault { shut_out, since: now });
+        } else if let Some(n) =
+            self.membership_faults.iter().position(|one| one.shut_out == shut_out)
+        {
+            self.membership_faults.remove(n);
         }
     }
 }
 
-/// The shards without a serving owner.
+/// Returns the shards that no core serves.
 #[must_use]
-pub fn unserved(site: &Site) -> Vec<ShardId> {
-    without_owner(site, site.material.world.all_shards(), |_| true)
+pub fn unserved(cluster: &Cluster) -> Vec<ShardId> {
+    without_owner(cluster, cluster.resources.world.all_shards(), |_| true)
 }
 
-/// The shards with changes still to be salvaged.
+/// Returns the shards that still have changes to salvage.
 #[must_use]
-pub fn forked(site: &Site) -> Vec<ShardId> {
+pub fn forked(cluster: &Cluster) -> Vec<ShardId> {
     let of = |(_, _, core): (&NodeId, Mesh, Core)| {
         let status = core.status();
         status
@@ -175,25 +182,25 @@ pub fn forked(site: &Site) -> Vec<ShardId> {
             .map(|shard| shard.shard)
             .collect::<Vec<_>>()
     };
-    site.cores().flat_map(of).collect()
+    cluster.cores().flat_map(of).collect()
 }
 
-/// The shards that no core of these regions serves.
+/// Returns those of `shards` that no core serves in the regions selected by `counts`.
 fn without_owner(
-    site: &Site,
+    cluster: &Cluster,
     mut shards: Vec<ShardId>,
     counts: impl Fn(RegionId) -> bool,
 ) -> Vec<ShardId> {
-    for (_, _, core) in site.cores().filter(|(node, _, _)| counts(node.region)) {
+    for (_, _, core) in cluster.cores().filter(|(node, _, _)| counts(node.region)) {
         let status = core.status();
         shards.retain(|shard| !status.serving().any(|served| served.shard == *shard));
     }
     shards
 }
 
-/// Tasks of cores that have panicked.
+/// Describes the tasks that have panicked on cores.
 #[must_use]
-pub fn panicked(site: &Site) -> Vec<String> {
+pub fn panicked(cluster: &Cluster) -> Vec<String> {
     let of = |(node, _, core): (&NodeId, Mesh, Core)| {
         core.status()
             .panicked
@@ -201,13 +208,13 @@ pub fn panicked(site: &Site) -> Vec<String> {
             .map(move |task| format!("{task} on {node}"))
             .collect::<Vec<_>>()
     };
-    site.cores().flat_map(of).collect()
+    cluster.cores().flat_map(of).collect()
 }
 
-/// Whether live cores exist elsewhere, and all of them know.
-fn is_noticed(site: &Site, absence: &Absence) -> bool {
-    let gone = site.nodes_of(absence.region);
-    let mut others = site.cores().filter(|(node, _, _)| node.region != absence.region).peekable();
+/// Returns whether other regions have live cores and all of them have detected the outage.
+fn is_noticed(cluster: &Cluster, outage: &RegionOutage) -> bool {
+    let gone = cluster.nodes_of(outage.region);
+    let mut others = cluster.cores().filter(|(node, _, _)| node.region != outage.region).peekable();
     others.peek().is_some()
         && others.all(|(_, mesh, _)| {
             let membership = mesh.membership();
@@ -216,38 +223,43 @@ fn is_noticed(site: &Site, absence: &Absence) -> bool {
         })
 }
 
-fn is_served_elsewhere(site: &Site, region: RegionId) -> bool {
-    let mut shards = site.material.world.shards_homed_in(region);
+fn is_served_elsewhere(cluster: &Cluster, region: RegionId) -> bool {
+    let mut shards = cluster.resources.world.shards_homed_in(region);
     shards.retain(|shard| shard.durability == Durability::MultiRegion);
-    without_owner(site, shards, |other| other != region).is_empty()
+    without_owner(cluster, shards, |other| other != region).is_empty()
 }
 
-/// Acknowledged messages on this region's replica alone: their number, and the oldest's age. A
-/// message may stand in several frames, of which one was voided.
-fn at_risk(site: &Site, ledger: &Ledger, region: RegionId) -> BTreeMap<Promise, (u64, u64)> {
-    let others = site.material.world.regions.iter().filter(|other| other.id != region);
+/// Returns the number of acknowledged messages stored only on this region's replica, and the age of
+/// the oldest. Messages are compared by ID, because one may appear in several frames if a frame was
+/// voided.
+fn at_risk(
+    cluster: &Cluster,
+    ledger: &Ledger,
+    region: RegionId,
+) -> BTreeMap<DurabilityScope, (u64, u64)> {
+    let others = cluster.resources.world.regions.iter().filter(|other| other.id != region);
     let elsewhere: HashSet<String> =
-        others.flat_map(|other| messages_at(site, other.id)).map(|(id, ..)| id).collect();
-    let mut alone: BTreeMap<String, (Promise, u64)> = BTreeMap::new();
-    for (id, promise, ts_ms) in messages_at(site, region) {
+        others.flat_map(|other| messages_at(cluster, other.id)).map(|(id, ..)| id).collect();
+    let mut alone: BTreeMap<String, (DurabilityScope, u64)> = BTreeMap::new();
+    for (id, scope, ts_ms) in messages_at(cluster, region) {
         if !elsewhere.contains(&id) && ledger.is_acked(&id) {
-            alone.insert(id, (promise, ts_ms));
+            alone.insert(id, (scope, ts_ms));
         }
     }
-    let now_ms = millis(crate::machine::EPOCH + site.now());
-    let mut at_risk: BTreeMap<Promise, (u64, u64)> = BTreeMap::new();
-    for (promise, ts_ms) in alone.into_values() {
-        let (count, oldest_ms) = at_risk.entry(promise).or_default();
+    let now_ms = millis(crate::machine::EPOCH + cluster.now());
+    let mut at_risk: BTreeMap<DurabilityScope, (u64, u64)> = BTreeMap::new();
+    for (scope, ts_ms) in alone.into_values() {
+        let (count, oldest_ms) = at_risk.entry(scope).or_default();
         *count += 1;
         *oldest_ms = (*oldest_ms).max(now_ms.saturating_sub(ts_ms));
     }
     at_risk
 }
 
-fn messages_at(site: &Site, region: RegionId) -> Vec<(String, Promise, u64)> {
+fn messages_at(cluster: &Cluster, region: RegionId) -> Vec<(String, DurabilityScope, u64)> {
     let mut messages = Vec::new();
     for frame in
-        site.store.frames_at(region).iter().filter_map(|frame| LogFrame::from_bytes(frame).ok())
+        cluster.store.frames_at(region).iter().filter_map(|frame| LogFrame::from_bytes(frame).ok())
     {
         for change in &frame.changes {
             if let Event::Message(message) = &change.event {
@@ -260,7 +272,7 @@ fn messages_at(site: &Site, region: RegionId) -> Vec<(String, Promise, u64)> {
     messages
 }
 
-/// In whole milliseconds.
+/// Converts a duration to whole milliseconds.
 #[must_use]
 pub fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)

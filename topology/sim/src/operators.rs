@@ -1,5 +1,5 @@
-//! Operators move conversations under load, whatever else fails. An order goes to any live core of
-//! the zone; the verdict judges the result.
+//! Simulated operators that move conversations under load, regardless of other faults. Each command
+//! goes to a random live core of the zone, and the verdict checks the result.
 
 use std::time::Duration;
 
@@ -7,34 +7,34 @@ use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 use wire::{ConversationId, Durability, RegionId};
 
+use crate::cluster::Cluster;
 use crate::ledger::Ledger;
 use crate::scenario::Scenario;
-use crate::site::Site;
-use crate::workload::Talk;
+use crate::workload::SimConversation;
 
-/// The operator gives up after this; the move continues by itself.
+/// Time for which an operator waits for a move. The move continues after the timeout.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Separates their random choices.
+/// Seed salt for moves of multi-region conversations.
 const MOVES: u64 = 0x30be_d0fe_d0fe_30be;
-/// Separates those for single-region conversations.
+/// Seed salt for moves of single-region conversations.
 const REGION_MOVES: u64 = 0xd0fe_30be_30be_d0fe;
 
-/// Moves the conversations of one durability.
+/// Moves the conversations of one durability class.
 pub struct Operators {
     rng: SmallRng,
     /// The conversations, each with the regions of its zone.
-    talks: Vec<(ConversationId, Vec<RegionId>)>,
+    conversations: Vec<(ConversationId, Vec<RegionId>)>,
     moves_per_s: f64,
     next: Duration,
 }
 
 impl Operators {
-    /// They begin at `origin`.
+    /// Creates operators that start moving conversations after `origin`.
     #[must_use]
     pub fn new(
         class: Durability,
         scenario: &Scenario,
-        talks: &[Talk],
+        conversations: &[SimConversation],
         seed: u64,
         origin: Duration,
     ) -> Self {
@@ -42,56 +42,66 @@ impl Operators {
             Durability::MultiRegion => (MOVES, scenario.load.moves_per_s),
             Durability::Region => (REGION_MOVES, scenario.load.region_moves_per_s),
         };
-        let movable = talks.iter().filter(|talk| talk.id.shard.durability == class);
-        let regions =
-            |talk: &Talk| scenario.world.zone(talk.id.shard.zone).map(|zone| zone.regions.clone());
+        let movable =
+            conversations.iter().filter(|conversation| conversation.id.shard.durability == class);
+        let regions = |conversation: &SimConversation| {
+            scenario.world.zone(conversation.id.shard.zone).map(|zone| zone.regions.clone())
+        };
         let mut operators = Self {
             rng: SmallRng::seed_from_u64(seed ^ rng),
-            talks: movable.filter_map(|talk| Some((talk.id, regions(talk)?))).collect(),
+            conversations: movable
+                .filter_map(|conversation| Some((conversation.id, regions(conversation)?)))
+                .collect(),
             moves_per_s,
             next: origin,
         };
-        operators.rest();
+        operators.schedule_next();
         operators
     }
 
-    /// Gives due orders.
-    pub fn advance(&mut self, site: &mut Site, ledger: &Ledger) {
-        while self.moves_per_s > 0.0 && !self.talks.is_empty() && self.next <= site.now() {
-            self.order(site, ledger);
-            self.rest();
+    /// Sends the move commands that are due.
+    pub fn advance(&mut self, cluster: &mut Cluster, ledger: &Ledger) {
+        while self.moves_per_s > 0.0 && !self.conversations.is_empty() && self.next <= cluster.now()
+        {
+            self.start_move(cluster, ledger);
+            self.schedule_next();
         }
     }
 
-    /// Schedules the next order, at random around the mean.
-    fn rest(&mut self) {
+    /// Schedules the next command after a random interval around the mean.
+    fn schedule_next(&mut self) {
         if self.moves_per_s > 0.0 {
             let seconds = self.rng.random_range(0.2..1.8) / self.moves_per_s;
             self.next += Duration::from_secs_f64(seconds);
         }
     }
 
-    fn order(&mut self, site: &mut Site, ledger: &Ledger) {
-        let talk = self.index(self.talks.len());
-        let (id, regions) = self.talks[talk].clone();
+    fn start_move(&mut self, cluster: &mut Cluster, ledger: &Ledger) {
+        let conversation = self.index(self.conversations.len());
+        let (id, regions) = self.conversations[conversation].clone();
         let to = regions[self.index(regions.len())];
         let drawn = self.rng.random_range(0..u32::MAX);
         let cores: Vec<_> =
-            site.cores().filter(|(node, ..)| regions.contains(&node.region)).collect();
+            cluster.cores().filter(|(node, ..)| regions.contains(&node.region)).collect();
         let Some(at) = usize::try_from(drawn).ok().and_then(|drawn| drawn.checked_rem(cores.len()))
         else {
             return;
         };
         let (node, core) = (cores[at].0.clone(), cores[at].2.clone());
         drop(cores);
-        site.fabric
-            .note(format!("{} {id} to {} by {node}", site.now().as_micros(), to.0).as_bytes());
-        ledger.timeline.add("an operator", format!("moves {id} to region {} by {node}", to.0));
-        let Some(there) = site.machine(&node).and_then(|machine| machine.handle()) else { return };
+        cluster
+            .fabric
+            .note(format!("{} {id} to {} by {node}", cluster.now().as_micros(), to.0).as_bytes());
+        ledger.timeline.add("an operator", format!("moves {id} to region {} via {node}", to.0));
+        let Some(there) = cluster.machine(&node).and_then(|machine| machine.handle()) else {
+            return;
+        };
         there.spawn(async move {
             match tokio::time::timeout(MOVE_TIMEOUT, core.move_conversation(id, to)).await {
                 Ok(Ok(_)) => {}
-                Ok(Err(refusal)) => tracing::warn!(conversation = %id, %refusal, "move refused"),
+                Ok(Err(refusal)) => {
+                    tracing::warn!(conversation = %id, %refusal, "conversation move rejected")
+                }
                 Err(_) => tracing::info!(conversation = %id, "move still in progress"),
             }
         });

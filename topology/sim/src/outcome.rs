@@ -1,148 +1,150 @@
-//! The outcome of a run: the checker's findings, and an operator's figures. Plain data;
-//! [`crate::report`] shows it.
+//! The outcome of a run: invariant violations and recovery statistics. This is plain data, which
+//! [`crate::report`] renders.
 
 use serde::Serialize;
 
-/// The result of a run. All times are virtual milliseconds after the load began.
+/// The result of a run. All times are virtual milliseconds after the start of the load.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Outcome {
-    /// The scenario's name.
+    /// Name of the scenario.
     pub scenario: String,
     pub about: String,
-    /// The world's name.
+    /// Name of the world.
     pub world: String,
-    /// Decides everything, together with the scenario and the build.
+    /// The seed, which determines the run together with the scenario and the build.
     pub seed: u64,
-    /// Over every byte on every link, every client's view and every fault; 16 hexadecimal digits.
+    /// Hash of all network traffic, client observations and faults, as 16 hexadecimal digits.
     pub hash: String,
-    /// Simulated time, with settling and converging.
+    /// Total simulated time, including startup and convergence.
     pub virtual_ms: u64,
-    /// CPU milliseconds of this machine. Not part of the hash.
+    /// Real CPU time in milliseconds. Not part of the hash.
     pub cpu_ms: u64,
     /// Whether all invariants held.
     pub held: bool,
-    /// The broken invariants, in order of time.
-    pub broken: Vec<Broken>,
+    /// The invariant violations in chronological order.
+    pub broken: Vec<Violation>,
     /// The world's regions.
-    pub regions: Vec<RegionFacts>,
+    pub regions: Vec<RegionInfo>,
     /// The links between the world's regions.
-    pub links: Vec<LinkFacts>,
+    pub links: Vec<LinkInfo>,
     pub faults: Vec<FaultSpan>,
-    /// The effect of each loss, drain or isolation of a region.
+    /// The impact of each region loss or drain.
     pub incidents: Vec<Incident>,
-    /// The waits of each region's clients.
+    /// Latency statistics for each region's clients.
     pub clients: Vec<RegionClients>,
-    /// Second by second.
+    /// Statistics for each second of the load.
     pub seconds: Vec<Second>,
-    /// Totals.
+    /// Totals of the run.
     pub counts: Counts,
-    /// The timeline, oldest first; bounded, its end is kept.
+    /// Events in chronological order. The list is bounded and keeps the latest events.
     pub timeline: Vec<Entry>,
 }
 
-/// An invariant that did not hold.
+/// An invariant violation.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct Broken {
-    /// Its name, such as `lost` or `not-converged`.
+pub struct Violation {
+    /// Name of the invariant, such as `lost` or `not-converged`.
     pub invariant: String,
-    /// When it was noticed.
+    /// Time of detection.
     pub at_ms: u64,
-    /// The finding.
+    /// Description of the violation.
     pub what: String,
 }
 
 /// A region of the world.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct RegionFacts {
+pub struct RegionInfo {
     pub name: String,
-    /// Degrees north.
+    /// Latitude in degrees north.
     pub lat: f64,
-    /// Degrees east.
+    /// Longitude in degrees east.
     pub lon: f64,
-    /// The zones whose data rests there.
+    /// The zones that store data in this region.
     pub zones: Vec<String>,
-    /// Cores.
+    /// Number of cores.
     pub cores: u16,
-    /// Edges.
+    /// Number of edges.
     pub edges: u16,
 }
 
-/// The way between two regions.
+/// The link between two regions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct LinkFacts {
-    /// One end, by name.
+pub struct LinkInfo {
+    /// Name of the region at one end.
     pub a: String,
     pub b: String,
     pub delay_ms: f64,
 }
 
-/// One fault as it happened.
+/// An injected fault with its actual start and end.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct FaultSpan {
-    /// In words.
+    /// Description of the fault.
     pub what: String,
-    /// The regions concerned; empty: all.
+    /// The affected regions. An empty list means all regions.
     pub regions: Vec<String>,
-    /// It cut, slowed or damaged the link between the two regions named, rather than the regions.
+    /// Whether the fault affected the link between the two `regions` rather than the regions
+    /// themselves.
     pub is_link: bool,
-    /// Began.
+    /// Start time.
     pub from_ms: u64,
-    /// Ended.
+    /// End time.
     pub to_ms: u64,
 }
 
-/// The effect of a region's loss or drain.
+/// The impact of a region's loss or drain.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Incident {
     pub region: String,
-    /// In words: `lost`, `drained`.
+    /// Either `lost` or `drained`.
     pub kind: String,
     pub from_ms: u64,
-    /// Its return; none: it did not return.
+    /// Time at which the region returned, if it did.
     pub to_ms: Option<u64>,
-    /// Until every living core of the others knew; none: they never did.
+    /// Time until every live core in the other regions had detected the outage, or `None` if some
+    /// never did.
     pub detection_ms: Option<u64>,
-    /// From detection until all its `multi-region` shards were served elsewhere; none: they never
-    /// were.
+    /// Time from detection until other regions served all of its multi-region shards, or `None` if
+    /// they never did.
     pub takeover_ms: Option<u64>,
-    /// By durability class.
+    /// The impact on each durability class.
     pub classes: Vec<ClassIncident>,
 }
 
-/// The effect on conversations of one durability with their home there.
+/// The impact on the conversations of one durability class that have their home in the region.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct ClassIncident {
-    /// `region` or `multi-region`, and in which zone, where there are several.
+    /// `region` or `multi-region`, followed by the zone if the world has several.
     pub durability: String,
-    /// Longest wait for an ack during the incident; none: nobody sent anything.
+    /// Longest wait for an ack during the incident, or `None` if nothing was sent.
     pub pause_ms: Option<u64>,
-    /// Most messages that waited for their ack at one moment.
+    /// Peak number of unacknowledged messages.
     pub backlog: u64,
-    /// Acknowledged messages that stood on no replica outside the region when it was lost. They are
-    /// back when it is.
+    /// Number of acknowledged messages that had no replica outside the region when it was lost.
+    /// They are recovered when the region returns.
     pub at_risk: u64,
-    /// Recovery point as found: age of the oldest message at risk at the moment of the loss; 0:
-    /// nothing was at risk.
+    /// Measured recovery point: the age of the oldest message at risk at the time of the loss, or 0
+    /// if there was none.
     pub rpo_ms: u64,
-    /// Recovery time as found: from the loss until the first send was acknowledged that was made
-    /// after it; none: never.
+    /// Measured recovery time: from the loss until the first ack of a message sent after it, or
+    /// `None` if there was no such ack.
     pub rto_ms: Option<u64>,
 }
 
-/// The waits of one region's clients.
+/// Latency statistics for one region's clients.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct RegionClients {
     pub region: String,
-    /// Send to ack, for messages sent before the first fault, while faults lasted, and after the
-    /// last.
+    /// Send-to-ack latency of messages sent before the first fault, during the faults and after the
+    /// last one.
     pub latency: Vec<Latency>,
-    /// The longest that a send waited for its ack.
+    /// Longest wait for an ack.
     pub longest_pause_ms: u64,
-    /// Sessions that broke.
+    /// Number of lost sessions.
     pub reconnects: u64,
 }
 
-/// Waits, in milliseconds.
+/// A summary of send-to-ack latencies in milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Latency {
     /// `before`, `during` or `after`.
@@ -153,68 +155,68 @@ pub struct Latency {
     pub p50_ms: f64,
     /// 99th percentile.
     pub p99_ms: f64,
-    /// Longest.
+    /// Maximum.
     pub max_ms: f64,
 }
 
-/// One second of the run.
+/// Statistics for one second of the run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Second {
     pub at_ms: u64,
-    /// Messages sent in it.
+    /// Number of messages sent.
     pub sent: u64,
-    /// Acks received in it.
+    /// Number of acks received.
     pub acked: u64,
-    /// Median wait of these.
+    /// Median latency of these acks.
     pub p50_ms: f64,
-    /// Longest wait of these.
+    /// Maximum latency of these acks.
     pub max_ms: f64,
-    /// Sends that waited for their ack at its end.
+    /// Number of unacknowledged sends at the end of the second.
     pub waiting: u64,
 }
 
 /// Totals of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Counts {
-    /// Messages sent, once each.
+    /// Messages sent, excluding retries.
     pub sent: u64,
-    /// Acknowledged.
+    /// Messages acknowledged.
     pub acked: u64,
-    /// Sent again after their ack.
+    /// Messages resent after their ack.
     pub resent: u64,
-    /// Changes of members that were answered.
+    /// Membership changes that received a response.
     pub edits: u64,
-    /// Groups renamed.
+    /// Acknowledged group renames.
     pub agreed: u64,
-    /// Messages edited, deleted and reacted to.
+    /// Message edits, deletions and reactions.
     pub amended: u64,
-    /// Pages of history read.
+    /// History pages read.
     pub reads: u64,
-    /// Messages shown to clients.
+    /// Messages delivered to clients.
     pub delivered: u64,
-    /// Sessions that broke.
+    /// Sessions lost.
     pub reconnects: u64,
-    /// Terms that began after the first of their shard.
+    /// Number of terms, excluding the first term of each shard.
     pub takeovers: u64,
-    /// Messages that a lost region alone had, and that came back when it did.
+    /// Messages that were stored only in a lost region and recovered when it returned.
     pub recovered: u64,
-    /// Datagrams and segments that left a host.
+    /// UDP datagrams and TCP segments sent.
     pub packets: u64,
-    /// Acknowledged, and not shown to an observer who should have seen it.
+    /// Acknowledged messages that an observer should have received but did not.
     pub lost: u64,
-    /// Sends that became two messages, messages shown twice.
+    /// Sends that were stored as two messages, and messages that were delivered twice.
     pub duplicated: u64,
-    /// Order or content that differs.
+    /// Messages whose order or content was inconsistent.
     pub reordered: u64,
-    /// Seqs that an observer should have seen and did not.
+    /// Sequence numbers that an observer should have received but did not.
     pub gaps: u64,
 }
 
-/// One line of what happened.
+/// One event in the timeline.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Entry {
     pub at_ms: u64,
-    /// To whom, such as `r1/core/1`, `ann`, `the world`.
+    /// The source of the event, such as `r1/core/1`, `ann` or `the world`.
     pub who: String,
     pub what: String,
 }

@@ -1,8 +1,8 @@
-//! Shows an [`Outcome`]: as one HTML file for readers, as one line of JSON for machines.
+//! Renders an [`Outcome`] as an HTML report or as one line of JSON.
 //!
-//! The page stands alone. It asks the network for nothing, and everything essential is in it
-//! without JavaScript. Every text that comes from the outcome passes through [`text::Escaped`];
-//! nothing here decides whether a run was good.
+//! The page is self-contained: it makes no network requests and is readable without JavaScript. All
+//! text from the outcome passes through [`text::Escaped`]. This module does not decide whether a
+//! run passed.
 
 mod axis;
 mod basemap;
@@ -23,15 +23,15 @@ mod verdict;
 
 use crate::outcome::Outcome;
 
-/// The report as one self-contained HTML file.
+/// Renders the report as a self-contained HTML page.
 #[must_use]
 pub fn html(outcome: &Outcome) -> String {
     page::html(outcome)
 }
 
-/// The outcome as one JSON object on one line, without a line break at its end. Numbers that are
-/// not finite are `null`.
+/// Serializes the outcome as one line of JSON without a trailing newline. Non-finite numbers become
+/// `null`.
 #[must_use]
 pub fn json(outcome: &Outcome) -> String {
-    serde_json::to_string(outcome).expect("plain structs with field names as keys always serialise")
+    serde_json::to_string(outcome).expect("plain structs with string keys always serialize")
 }

@@ -1,5 +1,5 @@
-//! One run: build a world, settle, apply load and faults, quiesce, converge, judge. (build,
-//! scenario, seed) determine everything.
+//! Executes one run: starts the cluster, applies the load and faults, waits for convergence and
+//! checks the invariants. The build, scenario and seed determine the run completely.
 
 mod clients;
 
@@ -17,6 +17,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use wire::version::{Feature, Features};
 use wire::{Durability, RegionId};
 
+use crate::cluster::Cluster;
 use crate::draw;
 use crate::fault::{Fault, Planned};
 use crate::hooks;
@@ -28,61 +29,63 @@ use crate::operators::Operators;
 use crate::outcome::Outcome;
 use crate::panics;
 use crate::scenario::Scenario;
-use crate::site::Site;
 use crate::timeline::Timeline;
 use crate::verdict::{self, Evidence};
 use crate::workload::operations::Invitations;
 use crate::workload::population::Population;
-use crate::workload::{Phase, Talk, Workload};
+use crate::workload::{Phase, SimConversation, Workload};
 
-/// Virtual time to serve all shards, and to create all conversations, each.
+/// Virtual time allowed for each setup step: serving all shards and creating all conversations.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time for clients to connect before the load.
+/// Time allowed for clients to connect before the load starts.
 const CONNECT_GRACE: Duration = Duration::from_secs(2);
-/// Time to read all histories after the load.
+/// Time allowed for reading all histories after the load.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time until everybody is seen as they are: a session whose client went without a word lasts two
-/// heartbeats and up to one more.
+/// Time allowed for presence to converge. The session of a client that disappeared silently lasts
+/// for two to three heartbeat intervals.
 const PRESENCE_TIMEOUT: Duration = Duration::from_secs(70);
 
-/// Real time without progress of virtual time after which a run is given up: a task spins.
+/// Real time after which a run is aborted if virtual time does not advance, because a task is
+/// spinning.
 const STALL_TIMEOUT: Duration = Duration::from_secs(90);
 const THREAD_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Options of a run.
 #[derive(Clone, Debug, Default)]
 pub struct RunOptions {
-    /// The seed of every random choice.
+    /// Seed for all random choices.
     pub seed: u64,
-    /// Keep every message in the timeline.
+    /// Whether to record every message in the timeline.
     pub everything: bool,
-    /// Break this step of the protocol.
+    /// The protocol step to break, if any.
     pub mutant: Option<Mutant>,
-    /// Receives the virtual milliseconds while it runs.
+    /// Updated with the current virtual time in milliseconds during the run.
     pub progress: Option<Arc<AtomicU64>>,
 }
 
-/// Runs the scenario in a thread of its own.
+/// Runs the scenario in a new thread.
 ///
 /// # Errors
-/// When the world could not be built or did not settle. There is no verdict then.
+/// Fails without a verdict if the cluster cannot be built or does not finish starting.
 pub fn run(scenario: &Scenario, options: &RunOptions) -> anyhow::Result<Outcome> {
     if !hooks::SUPPORTED {
-        bail!("the simulator needs Linux on x86-64: runs are not repeatable elsewhere");
+        bail!(
+            "the simulator requires Linux on x86-64: runs are not reproducible on other platforms"
+        );
     }
     static WARM: Once = Once::new();
     WARM.call_once(|| {
-        let warmed = alone(&warm_up(), &RunOptions::default());
+        let warmed = run_in_fresh_thread(&warm_up(), &RunOptions::default());
         if let Err(error) = warmed {
-            tracing::error!(%error, "warm-up run failed, later runs may not be repeatable");
+            tracing::error!(%error, "warm-up run failed, later runs may not be reproducible");
         }
     });
-    alone(scenario, options)
+    run_in_fresh_thread(scenario, options)
 }
 
-/// Libraries initialise providers, registries and call sites once per process, with keys from the
-/// first thread. The first run of a process would differ from the second. So a short warm-up run
-/// comes first; its result is discarded.
+/// Returns a short scenario that is run first and discarded. Libraries initialize providers,
+/// registries and call sites once per process, using the first thread's randomness. Without a
+/// warm-up, the first run of a process would differ from later ones.
 fn warm_up() -> Scenario {
     let mut scenario = draw::draw(&draw::explored(), 0);
     scenario.load_ms = 3_000;
@@ -91,9 +94,9 @@ fn warm_up() -> Scenario {
     scenario
 }
 
-/// One simulation per fresh thread: the keys of hash maps and `rand`'s generator belong to the
-/// thread.
-fn alone(scenario: &Scenario, options: &RunOptions) -> anyhow::Result<Outcome> {
+/// Runs one simulation in a fresh thread, because hash map keys and `rand`'s generator are
+/// thread-local.
+fn run_in_fresh_thread(scenario: &Scenario, options: &RunOptions) -> anyhow::Result<Outcome> {
     let (scenario, mut options) = (scenario.clone(), options.clone());
     let progress = Arc::clone(options.progress.get_or_insert_default());
     let simulate = move || {
@@ -112,11 +115,11 @@ fn alone(scenario: &Scenario, options: &RunOptions) -> anyhow::Result<Outcome> {
         if now != seen {
             (seen, since) = (now, Instant::now());
         } else if since.elapsed() > STALL_TIMEOUT {
-            // A thread cannot be killed: it spins until the program ends.
-            bail!("virtual time stands still at {seen} ms: some task never waits");
+            // A thread cannot be killed, so it keeps spinning until the process exits.
+            bail!("virtual time stalled at {seen} ms: a task never yields");
         }
     }
-    thread.join().unwrap_or_else(|_| bail!("the simulation's thread died"))
+    thread.join().unwrap_or_else(|_| bail!("the simulation thread panicked"))
 }
 
 fn simulate(scenario: &Scenario, options: &RunOptions) -> anyhow::Result<Outcome> {
@@ -125,7 +128,7 @@ fn simulate(scenario: &Scenario, options: &RunOptions) -> anyhow::Result<Outcome
     let _logs = tracing::subscriber::set_default(subscriber);
     let mut run = Run::build(scenario, options, timeline)?;
     let outcome = run.play();
-    // Nodes hold sockets of the simulated network: drop them first.
+    // Nodes hold sockets of the simulated network, so they must be dropped before it.
     run.teardown();
     outcome
 }
@@ -133,14 +136,14 @@ fn simulate(scenario: &Scenario, options: &RunOptions) -> anyhow::Result<Outcome
 struct Run<'a> {
     scenario: &'a Scenario,
     options: &'a RunOptions,
-    site: Site,
+    cluster: Cluster,
     injector: Injector,
     ledger: Ledger,
     observer: Observer,
     rng: SmallRng,
     workloads: BTreeMap<RegionId, Workload>,
     phase: watch::Sender<Phase>,
-    looked: Duration,
+    last_sample: Duration,
 }
 
 impl<'a> Run<'a> {
@@ -151,23 +154,25 @@ impl<'a> Run<'a> {
     ) -> anyhow::Result<Self> {
         let mut rng = SmallRng::seed_from_u64(options.seed);
         let tick = Duration::from_millis(scenario.tick_ms.max(1));
-        let mut site = Site::new(&scenario.world, rng.random(), tick, options.mutant)?;
+        let mut cluster = Cluster::new(&scenario.world, rng.random(), tick, options.mutant)?;
         if scenario.is_upgrade() {
-            site.features = Features::all_except(&Feature::ALL);
+            cluster.features = Features::all_except(&Feature::ALL);
         }
         let ledger = Ledger::new(timeline);
         let (phase, wanted) = watch::channel(Phase::Settle);
         let mut flaps = BTreeMap::new();
         let mut workloads = BTreeMap::new();
         for region in &scenario.world.regions {
-            site.start_clients(region.id)?;
+            cluster.start_clients(region.id)?;
             let (flap_out, flap) = watch::channel(None);
             flaps.insert(region.id, flap_out);
-            let handle =
-                site.clients(region.id).and_then(|machine| machine.handle()).context("clients")?;
+            let handle = cluster
+                .clients(region.id)
+                .and_then(|machine| machine.handle())
+                .context("clients")?;
             let _inside = handle.enter();
             let workload =
-                Workload::new(region.id, &site.material, ledger.clone(), wanted.clone(), flap);
+                Workload::new(region.id, &cluster.resources, ledger.clone(), wanted.clone(), flap);
             workloads.insert(region.id, workload);
         }
         let injector = Injector::new(flaps);
@@ -175,48 +180,49 @@ impl<'a> Run<'a> {
         Ok(Self {
             scenario,
             options,
-            site,
+            cluster,
             injector,
             ledger,
             observer,
             rng,
             workloads,
             phase,
-            looked: Duration::ZERO,
+            last_sample: Duration::ZERO,
         })
     }
 
     fn play(&mut self) -> anyhow::Result<Outcome> {
         for node in self.scenario.world.nodes() {
-            self.site.start(&node)?;
+            self.cluster.start(&node)?;
         }
         self.wait_until("every shard is served", SETTLE_TIMEOUT, |run| {
-            observe::unserved(&run.site).is_empty()
+            observe::unserved(&run.cluster).is_empty()
         })?;
         let population =
             Arc::new(Population::draw(&self.scenario.world, &self.scenario.load, &mut self.rng));
-        let talks = self.create_conversations(&population)?;
+        let conversations = self.create_conversations(&population)?;
         if self.scenario.fails_over() {
-            let forkable =
-                talks.iter().filter(|talk| talk.id.shard.durability == Durability::Region);
-            forkable.for_each(|talk| self.ledger.may_fork(talk.id));
+            let forkable = conversations
+                .iter()
+                .filter(|conversation| conversation.id.shard.durability == Durability::Region);
+            forkable.for_each(|conversation| self.ledger.may_fork(conversation.id));
         }
         let invitations = Invitations::default();
-        self.start_clients(&population, &talks, &invitations);
+        self.start_clients(&population, &conversations, &invitations);
         self.run_for(CONNECT_GRACE)?;
-        let origin = self.site.now();
+        let origin = self.cluster.now();
         self.ledger.set_origin(millis(origin));
         self.phase.send_replace(Phase::Load);
-        let spans = self.load(&talks, origin)?;
+        let spans = self.load(&conversations, origin)?;
         self.phase.send_replace(Phase::Quiesce);
         self.converge()?;
-        self.read_all(&population, &talks)?;
-        // Every observer must have been shown what the histories say.
+        self.read_all(&population, &conversations)?;
+        // Every observer must also have received all messages that the histories contain.
         self.converge()?;
-        self.see_presence()?;
-        self.judge(Verdict {
+        self.check_presence()?;
+        self.judge(VerdictInputs {
             population: &population,
-            talks: &talks,
+            conversations: &conversations,
             invitations: &invitations,
             spans,
             origin,
@@ -224,30 +230,30 @@ impl<'a> Run<'a> {
     }
 
     fn step(&mut self) -> anyhow::Result<()> {
-        self.site.step();
-        self.injector.advance(&mut self.site)?;
-        let now = self.site.now();
+        self.cluster.step();
+        self.injector.advance(&mut self.cluster)?;
+        let now = self.cluster.now();
         self.ledger.timeline.set_now(millis(now));
         self.hash_client_view();
         if let Some(progress) = &self.options.progress {
             progress.store(millis(now), Ordering::Relaxed);
         }
-        if now >= self.looked + OBSERVE_INTERVAL {
-            self.looked = now;
-            self.observer.look(&self.site);
+        if now >= self.last_sample + OBSERVE_INTERVAL {
+            self.last_sample = now;
+            self.observer.sample(&self.cluster);
         }
         Ok(())
     }
 
-    /// Adds the clients' sends and views to the hash.
+    /// Adds the clients' sends and observations to the hash.
     fn hash_client_view(&mut self) {
-        let fabric = &mut self.site.fabric;
+        let fabric = &mut self.cluster.fabric;
         self.ledger.drain_for_hash(|bytes| fabric.note(bytes));
     }
 
     fn run_for(&mut self, time: Duration) -> anyhow::Result<()> {
-        let end = self.site.now() + time;
-        while self.site.now() < end {
+        let end = self.cluster.now() + time;
+        while self.cluster.now() < end {
             self.step()?;
         }
         Ok(())
@@ -278,12 +284,12 @@ impl<'a> Run<'a> {
         within: Duration,
         is_so: impl Fn(&mut Self) -> bool,
     ) -> anyhow::Result<bool> {
-        let end = self.site.now() + within;
-        let mut look = self.site.now();
-        while self.site.now() < end {
+        let end = self.cluster.now() + within;
+        let mut sample = self.cluster.now();
+        while self.cluster.now() < end {
             self.step()?;
-            if self.site.now() >= look {
-                look = self.site.now() + OBSERVE_INTERVAL;
+            if self.cluster.now() >= sample {
+                sample = self.cluster.now() + OBSERVE_INTERVAL;
                 if is_so(self) {
                     return Ok(true);
                 }
@@ -292,36 +298,37 @@ impl<'a> Run<'a> {
         Ok(false)
     }
 
-    /// Runs load and faults. Returns each fault with its begin and end.
+    /// Runs the load and the faults. Returns each fault with its start and end time.
     fn load(
         &mut self,
-        talks: &[Talk],
+        conversations: &[SimConversation],
         origin: Duration,
     ) -> anyhow::Result<Vec<(Fault, Duration, Duration)>> {
         let end = origin + Duration::from_millis(self.scenario.load_ms);
         let calm = end.saturating_sub(Duration::from_millis(self.scenario.quiet_ms));
-        let mut plan = agenda(&self.scenario.faults, origin, calm);
+        let mut plan = schedule(&self.scenario.faults, origin, calm);
         let mut spans: Vec<(Fault, Duration, Duration)> = Vec::new();
-        let mut operators = [Durability::MultiRegion, Durability::Region]
-            .map(|class| Operators::new(class, self.scenario, talks, self.options.seed, origin));
+        let mut operators = [Durability::MultiRegion, Durability::Region].map(|class| {
+            Operators::new(class, self.scenario, conversations, self.options.seed, origin)
+        });
         let mut second = origin;
-        while self.site.now() < end {
-            while plan.first().is_some_and(|next| next.at <= self.site.now()) {
-                let Next { fault, begins, .. } = plan.remove(0);
+        while self.cluster.now() < end {
+            while plan.first().is_some_and(|next| next.at <= self.cluster.now()) {
+                let FaultEvent { fault, begins, .. } = plan.remove(0);
                 self.turn(&fault, begins, &mut spans)?;
             }
-            if self.site.now() < calm {
+            if self.cluster.now() < calm {
                 operators
                     .iter_mut()
-                    .for_each(|operators| operators.advance(&mut self.site, &self.ledger));
+                    .for_each(|operators| operators.advance(&mut self.cluster, &self.ledger));
             }
             self.step()?;
-            if self.site.now() >= second + Duration::from_secs(1) {
+            if self.cluster.now() >= second + Duration::from_secs(1) {
                 second += Duration::from_secs(1);
                 self.observer.waiting.push(self.ledger.waiting() as u64);
             }
         }
-        // A fault that ends by itself may outlast the quiet time.
+        // A rolling restart or an admin command may outlast the quiet period.
         self.poll_until(SETTLE_TIMEOUT, |run| !run.injector.is_busy())?;
         Ok(spans)
     }
@@ -332,27 +339,27 @@ impl<'a> Run<'a> {
         begins: bool,
         spans: &mut Vec<(Fault, Duration, Duration)>,
     ) -> anyhow::Result<()> {
-        let now = self.site.now();
+        let now = self.cluster.now();
         let words = fault.describe(&self.scenario.world);
-        self.site.fabric.note(format!("{} {begins} {words}", now.as_micros()).as_bytes());
+        self.cluster.fabric.note(format!("{} {begins} {words}", now.as_micros()).as_bytes());
         self.ledger.timeline.add("the world", if begins { words } else { format!("end: {words}") });
         if let Fault::LoseRegion { region } | Fault::DrainRegion { region } = fault {
             if begins {
                 let is_drain = matches!(fault, Fault::DrainRegion { .. });
-                self.observer.leaves(&self.site, &self.ledger, *region, is_drain);
+                self.observer.leaves(&self.cluster, &self.ledger, *region, is_drain);
             } else {
                 self.observer.returns(now, *region);
             }
         }
-        self.observer.stranger(fault, now, begins);
+        self.observer.membership_fault(fault, now, begins);
         if begins {
             spans.push((fault.clone(), now, now));
-            return self.injector.begin(&mut self.site, fault);
+            return self.injector.begin(&mut self.cluster, fault);
         }
         if let Some(span) = spans.iter_mut().rev().find(|(began, _, _)| began == fault) {
             span.2 = now;
         }
-        self.injector.end(&mut self.site, fault)
+        self.injector.end(&mut self.cluster, fault)
     }
 
     fn converge(&mut self) -> anyhow::Result<()> {
@@ -360,8 +367,8 @@ impl<'a> Run<'a> {
         let is_over = |run: &mut Self| {
             run.ledger.waiting() == 0
                 && run.ledger.behind().is_empty()
-                && observe::unserved(&run.site).is_empty()
-                && observe::forked(&run.site).is_empty()
+                && observe::unserved(&run.cluster).is_empty()
+                && observe::forked(&run.cluster).is_empty()
         };
         if self.poll_until(within, is_over)? {
             return Ok(());
@@ -369,28 +376,28 @@ impl<'a> Run<'a> {
         let mut why = self.ledger.unacknowledged();
         why.extend(self.ledger.behind());
         why.extend(
-            observe::unserved(&self.site).iter().map(|shard| format!("no core serves {shard}")),
+            observe::unserved(&self.cluster).iter().map(|shard| format!("no core serves {shard}")),
         );
         why.extend(
-            observe::forked(&self.site).iter().map(|shard| format!("{shard} is not salvaged")),
+            observe::forked(&self.cluster).iter().map(|shard| format!("{shard} is not salvaged")),
         );
         let what = format!("{} s after the load: {}", within.as_secs(), why.join("; "));
-        self.ledger.broken("not-converged", millis(self.site.now()), what);
+        self.ledger.broken("not-converged", millis(self.cluster.now()), what);
         Ok(())
     }
 
-    fn judge(&mut self, verdict: Verdict<'_>) -> anyhow::Result<Outcome> {
-        let Verdict { population, talks, invitations, spans, origin } = verdict;
-        let (logs, frames) = verdict::logs(&mut self.site, &self.scenario.world, talks)?;
+    fn judge(&mut self, verdict: VerdictInputs<'_>) -> anyhow::Result<Outcome> {
+        let VerdictInputs { population, conversations, invitations, spans, origin } = verdict;
+        let (logs, frames) = verdict::logs(&mut self.cluster, &self.scenario.world, conversations)?;
         self.hash_client_view();
         Ok(verdict::judge(&Evidence {
             scenario: self.scenario,
             seed: self.options.seed,
-            site: &self.site,
+            cluster: &self.cluster,
             ledger: &self.ledger,
             observer: &self.observer,
             population,
-            talks,
+            conversations,
             logs: &logs,
             frames: &frames,
             invitations,
@@ -400,38 +407,38 @@ impl<'a> Run<'a> {
     }
 
     fn teardown(self) {
-        let Self { site, workloads, phase, .. } = self;
+        let Self { cluster, workloads, phase, .. } = self;
         drop((workloads, phase));
-        site.teardown();
+        cluster.teardown();
     }
 }
 
-struct Verdict<'a> {
+struct VerdictInputs<'a> {
     population: &'a Population,
-    talks: &'a [Talk],
+    conversations: &'a [SimConversation],
     invitations: &'a Invitations,
     spans: Vec<(Fault, Duration, Duration)>,
     origin: Duration,
 }
 
-struct Next {
+struct FaultEvent {
     at: Duration,
     begins: bool,
     fault: Fault,
 }
 
-/// Begins and ends of the faults, in order; all end before the quiet time.
-fn agenda(faults: &[Planned], origin: Duration, calm: Duration) -> Vec<Next> {
-    let mut agenda = Vec::new();
+/// Returns the start and end events of the faults in order. All faults end by the quiet period.
+fn schedule(faults: &[Planned], origin: Duration, calm: Duration) -> Vec<FaultEvent> {
+    let mut schedule = Vec::new();
     for Planned { at_ms, for_ms, fault } in faults {
         let at = origin + Duration::from_millis(*at_ms);
         if at >= calm {
             continue;
         }
         let end = for_ms.map_or(calm, |for_ms| at + Duration::from_millis(for_ms)).min(calm);
-        agenda.push(Next { at, begins: true, fault: fault.clone() });
-        agenda.push(Next { at: end, begins: false, fault: fault.clone() });
+        schedule.push(FaultEvent { at, begins: true, fault: fault.clone() });
+        schedule.push(FaultEvent { at: end, begins: false, fault: fault.clone() });
     }
-    agenda.sort_by_key(|next| (next.at, next.begins));
-    agenda
+    schedule.sort_by_key(|next| (next.at, next.begins));
+    schedule
 }

@@ -1,5 +1,5 @@
-//! A scenario: a world, a load, and faults. Read from a TOML file ([`crate::scenario::file`]) or
-//! drawn from a seed ([`crate::draw`]).
+//! A scenario consists of a world, a load and faults. It is read from a TOML file
+//! ([`crate::scenario::file`]) or generated from a seed ([`crate::draw`]).
 
 pub mod file;
 pub mod shipped;
@@ -12,27 +12,28 @@ use topology::world::{Fence, Zone};
 
 use crate::fault::{Fault, Planned};
 
-/// A simulated world, load and faults.
+/// The world, load and faults of a simulation.
 #[derive(Clone, Debug)]
 pub struct Scenario {
     pub name: String,
-    /// One or two sentences on what it shows; may be empty.
+    /// One or two sentences on what the scenario demonstrates. May be empty.
     pub about: String,
     pub world: Arc<World>,
-    /// Length of the load, virtual milliseconds. All faults end `quiet_ms` earlier.
+    /// Duration of the load in virtual milliseconds. All faults end at least `quiet_ms` earlier.
     pub load_ms: u64,
-    /// Time between the end of all faults and of the load, so that there is an "after".
+    /// Time between the end of the faults and the end of the load, for measuring the recovered
+    /// system.
     pub quiet_ms: u64,
-    /// After the load everything converges within this, or the run fails.
+    /// Time allowed for convergence after the load. The run fails if it takes longer.
     pub converge_ms: u64,
-    /// Step of virtual time. Part of the schedule: another tick is another run.
+    /// Step of virtual time. It affects the schedule, so changing it produces a different run.
     pub tick_ms: u64,
     pub load: Load,
     /// The faults, in any order.
     pub faults: Vec<Planned>,
 }
 
-/// The same world with this fence mode in every zone.
+/// Returns a copy of `world` with this fence mode in every zone.
 #[must_use]
 pub fn with_fence(world: &World, fence: Fence) -> World {
     let zones = world.zones.iter().map(|zone| Zone { fence, ..zone.clone() });
@@ -42,7 +43,7 @@ pub fn with_fence(world: &World, fence: Fence) -> World {
     world
 }
 
-/// The same world with so many edges in every region.
+/// Returns a copy of `world` with this number of edges in every region.
 #[must_use]
 pub fn with_edges(world: &World, edges: u16) -> World {
     let mut world = world.clone();
@@ -50,7 +51,7 @@ pub fn with_edges(world: &World, edges: u16) -> World {
     world
 }
 
-/// The same world with this `max_rpo` in every zone; none: only operators fail a region over.
+/// Returns a copy of `world` with this `max_rpo` in every zone. `None` disables automatic failover.
 #[must_use]
 pub fn with_max_rpo(world: &World, max_rpo: Option<Duration>) -> World {
     let zones = world.zones.iter().map(|zone| Zone { max_rpo, ..zone.clone() });
@@ -60,7 +61,7 @@ pub fn with_max_rpo(world: &World, max_rpo: Option<Duration>) -> World {
     world
 }
 
-/// The same world with logs that keep their rows for so long in every zone.
+/// Returns a copy of `world` with this log retention in every zone.
 #[must_use]
 pub fn with_log_kept(world: &World, log_kept: Duration) -> World {
     let zones = world.zones.iter().map(|zone| Zone { log_kept, ..zone.clone() });
@@ -111,7 +112,7 @@ impl Load {
 }
 
 impl Scenario {
-    /// Whether nodes of an older version are upgraded in it.
+    /// Returns whether the scenario upgrades nodes from an older version.
     #[must_use]
     pub fn is_upgrade(&self) -> bool {
         self.faults
@@ -119,7 +120,7 @@ impl Scenario {
             .any(|planned| matches!(planned.fault, Fault::RollingRestart { older: true }))
     }
 
-    /// Whether a region may be failed over in it, by an operator or by itself.
+    /// Returns whether a region may be failed over, manually or automatically.
     #[must_use]
     pub fn fails_over(&self) -> bool {
         let by_itself = self.world.zones.iter().any(|zone| zone.max_rpo.is_some());

@@ -1,4 +1,4 @@
-//! The simulator's output.
+//! The simulator's terminal output.
 
 use std::fmt;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -12,15 +12,15 @@ use hearth_sim::report;
 use hearth_sim::scenario::Scenario;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-/// Events shown around a broken invariant.
+/// Number of events printed before an invariant violation.
 const AROUND: usize = 25;
 
-/// One line on stdout. A closed pipe ends the output.
+/// Prints a line to stdout. Write errors, such as a closed pipe, are ignored.
 pub(crate) fn line(words: fmt::Arguments<'_>) {
     let _ = writeln!(io::stdout(), "{words}");
 }
 
-/// One line on stderr.
+/// Prints an error to stderr.
 pub(crate) fn error(error: &anyhow::Error) {
     let _ = writeln!(io::stderr(), "hearth sim: {error:#}");
 }
@@ -35,7 +35,7 @@ fn bar(length: Option<u64>, template: &str, quiet: bool) -> ProgressBar {
     bar
 }
 
-/// For many runs.
+/// Creates the progress bar for running many seeds.
 pub(crate) fn seeds_bar(count: Option<u64>, quiet: bool) -> ProgressBar {
     let template = if count.is_some() {
         "{bar:30} {pos}/{len} seeds {msg}"
@@ -45,7 +45,7 @@ pub(crate) fn seeds_bar(count: Option<u64>, quiet: bool) -> ProgressBar {
     bar(count, template, quiet)
 }
 
-/// A progress bar with its own thread.
+/// A progress bar that a background thread updates.
 pub(crate) struct RunBar(ProgressBar);
 
 impl RunBar {
@@ -54,13 +54,13 @@ impl RunBar {
     }
 }
 
-/// Progress of one run: virtual time out of an estimate.
+/// Creates the progress bar for one run, which shows virtual time against an estimated total.
 pub(crate) fn run_bar(scenario: &Scenario, progress: &Arc<AtomicU64>, quiet: bool) -> RunBar {
     let about_ms = scenario.load_ms + 8_000;
     let bar = bar(Some(about_ms / 1_000), "{bar:30} {pos} of about {len} virtual seconds", quiet);
     if !bar.is_hidden() {
         let (bar, progress) = (bar.clone(), Arc::clone(progress));
-        // The thread ends with the bar or with the process.
+        // The thread exits when the bar is finished.
         let _ = std::thread::Builder::new().spawn(move || {
             while !bar.is_finished() {
                 bar.set_position(progress.load(Ordering::Relaxed) / 1_000);
@@ -71,7 +71,8 @@ pub(crate) fn run_bar(scenario: &Scenario, progress: &Arc<AtomicU64>, quiet: boo
     RunBar(bar)
 }
 
-/// One of many.
+/// Updates the progress bar with the result of one seed. Prints the result if it is a failure or
+/// `json` is set.
 pub(crate) fn result(
     (seed, result): &explore::Result,
     tally: &Tally,
@@ -82,7 +83,8 @@ pub(crate) fn result(
     bar.inc(1);
     let Tally { seeds, broken, acked, takeovers, .. } = tally;
     bar.set_message(format!(
-        "{seeds} seeds, {broken} broken, {acked} messages, {takeovers} takeovers, {:.0} virtual s per CPU s",
+        "{seeds} seeds, {broken} failed, {acked} messages, {takeovers} takeovers, {:.0} \
+         virtual s per CPU s",
         tally.speed()
     ));
     match result {
@@ -93,7 +95,7 @@ pub(crate) fn result(
     }
 }
 
-/// The summary of many runs.
+/// Prints the summary of many runs.
 pub(crate) fn tally(tally: &Tally, bar: &ProgressBar, json: bool) {
     bar.finish_and_clear();
     let Tally { seeds, broken, virtual_ms, cpu_ms, acked, takeovers } = tally;
@@ -104,7 +106,8 @@ pub(crate) fn tally(tally: &Tally, bar: &ProgressBar, json: bool) {
             format!("{broken} BROKEN")
         };
         line(format_args!(
-            "{seeds} seeds: {verdict}; {:.0} virtual s in {:.0} CPU s ({:.0} to 1), {acked} messages acknowledged, {takeovers} takeovers",
+            "{seeds} seeds: {verdict}; {:.0} virtual s in {:.0} CPU s ({:.0}x), {acked} \
+             messages acknowledged, {takeovers} takeovers",
             *virtual_ms as f64 / 1_000.0,
             *cpu_ms as f64 / 1_000.0,
             tally.speed()
@@ -112,14 +115,15 @@ pub(crate) fn tally(tally: &Tally, bar: &ProgressBar, json: bool) {
     }
 }
 
-/// One run, in words or as JSON.
+/// Prints the outcome of one run as text or JSON.
 pub(crate) fn outcome(outcome: &Outcome, json: bool, command: &str) {
     if json {
         return line(format_args!("{}", report::json(outcome)));
     }
     let counts = &outcome.counts;
     line(format_args!(
-        "{}, seed {}: {} sent, {} acknowledged, {} lost, {} duplicated, {} reordered, {} gaps; {} takeovers, {} sessions broken",
+        "{}, seed {}: {} sent, {} acknowledged, {} lost, {} duplicated, {} reordered, {} \
+         gaps; {} takeovers, {} reconnects",
         outcome.scenario,
         outcome.seed,
         counts.sent,
@@ -135,7 +139,7 @@ pub(crate) fn outcome(outcome: &Outcome, json: bool, command: &str) {
         let ms =
             |time: Option<u64>| time.map_or_else(|| "never".to_owned(), |ms| format!("{ms} ms"));
         line(format_args!(
-            "  {} {} at {} ms: detected after {}, served elsewhere {} later",
+            "  {} {} at {} ms: detected after {}, taken over {} later",
             incident.region,
             incident.kind,
             incident.from_ms,
@@ -144,7 +148,7 @@ pub(crate) fn outcome(outcome: &Outcome, json: bool, command: &str) {
         ));
         for class in &incident.classes {
             line(format_args!(
-                "    {}: longest wait {}, at most {} waited, {} at risk, RPO {} ms, RTO {}",
+                "    {}: longest pause {}, peak backlog {}, {} at risk, RPO {} ms, RTO {}",
                 class.durability,
                 ms(class.pause_ms),
                 class.backlog,
@@ -156,7 +160,7 @@ pub(crate) fn outcome(outcome: &Outcome, json: bool, command: &str) {
     }
     let speed = outcome.virtual_ms as f64 / outcome.cpu_ms.max(1) as f64;
     line(format_args!(
-        "  {} virtual ms in {} CPU ms ({speed:.0} to 1), hash {}",
+        "  {} virtual ms in {} CPU ms ({speed:.0}x), hash {}",
         outcome.virtual_ms, outcome.cpu_ms, outcome.hash
     ));
     if outcome.held {
@@ -166,7 +170,7 @@ pub(crate) fn outcome(outcome: &Outcome, json: bool, command: &str) {
     }
 }
 
-/// The seed, the first broken invariant, the events around it, and the command that replays it.
+/// Prints the seed, the first violations, the preceding events and the replay command.
 fn failure(outcome: &Outcome, command: &str) {
     let Some(first) = outcome.broken.first() else { return };
     line(format_args!(
@@ -177,14 +181,14 @@ fn failure(outcome: &Outcome, command: &str) {
         line(format_args!("  and {} at {} ms: {}", more.invariant, more.at_ms, more.what));
     }
     let until = outcome.timeline.partition_point(|entry| entry.at_ms <= first.at_ms);
-    line(format_args!("  before it:"));
+    line(format_args!("  preceding events:"));
     for entry in &outcome.timeline[until.saturating_sub(AROUND)..until] {
         event(entry);
     }
-    line(format_args!("  replay it: {command}"));
+    line(format_args!("  to replay: {command}"));
 }
 
-/// The events of the run.
+/// Prints the events of the run, or only those that contain `about`.
 pub(crate) fn timeline(outcome: &Outcome, about: Option<&str>) {
     let wanted = |entry: &&Entry| {
         about.is_none_or(|about| entry.who.contains(about) || entry.what.contains(about))

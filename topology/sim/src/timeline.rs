@@ -1,10 +1,12 @@
-//! The timeline of one run: bounded, fed by the run itself and by the logs of the production code.
+//! A bounded timeline of a run's events, from the simulator and from the logs of the production
+//! code.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::fmt::Write as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id};
 use tracing::{Event, Level, Subscriber};
@@ -14,29 +16,29 @@ use tracing_subscriber::registry::LookupSpan;
 
 use crate::outcome::Entry;
 
-/// Lines kept without `everything`; the oldest are dropped first.
+/// Maximum number of entries without `everything`. The oldest are dropped first.
 const LINES_MAX: usize = 4_000;
-/// Lines kept with it.
+/// Maximum number of entries with `everything`.
 const ALL_LINES_MAX: usize = 400_000;
 
 thread_local! {
-    static WHO: RefCell<String> = const { RefCell::new(String::new()) };
+    static CURRENT_MACHINE: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Attributes later log lines to this machine.
+/// Attributes subsequent log lines to the named machine.
 pub fn enter(name: &str) {
-    WHO.with_borrow_mut(|who| {
+    CURRENT_MACHINE.with_borrow_mut(|who| {
         who.clear();
         who.push_str(name);
     });
 }
 
-/// Attributes later log lines to the world.
+/// Attributes subsequent log lines to the simulator itself.
 pub fn leave() {
     enter("the world");
 }
 
-/// The timeline of one run; cheap to clone.
+/// The timeline of one run. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Timeline {
     inner: Arc<Mutex<Inner>>,
@@ -51,7 +53,7 @@ struct Inner {
 }
 
 impl Timeline {
-    /// An empty timeline. `everything`: with each message.
+    /// Creates an empty timeline. With `everything`, it also records each message and debug logs.
     #[must_use]
     pub fn new(everything: bool) -> Self {
         let timeline = Self::default();
@@ -60,20 +62,20 @@ impl Timeline {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
-    /// Sets the time.
+    /// Sets the current virtual time.
     pub fn set_now(&self, now_ms: u64) {
         self.lock().now_ms = now_ms;
     }
 
-    /// Later times are relative to this moment.
+    /// Sets the time from which the times of later entries are measured.
     pub fn set_origin(&self, origin_ms: u64) {
         self.lock().origin_ms = origin_ms;
     }
 
-    /// Something happened.
+    /// Adds an event at the current time.
     pub fn add(&self, who: impl Into<String>, what: impl Into<String>) {
         let mut inner = self.lock();
         let at_ms = inner.now_ms.saturating_sub(inner.origin_ms);
@@ -84,27 +86,27 @@ impl Timeline {
         inner.lines.push_back(Entry { at_ms, who: who.into(), what: what.into() });
     }
 
-    /// Adds a line that only `everything` keeps.
+    /// Adds an event only if `everything` is set.
     pub fn detail(&self, who: &str, what: impl FnOnce() -> String) {
         if self.lock().everything {
             self.add(who, what());
         }
     }
 
-    /// The lines, oldest first.
+    /// Returns the entries, oldest first.
     #[must_use]
     pub fn entries(&self) -> Vec<Entry> {
         self.lock().lines.iter().cloned().collect()
     }
 }
 
-/// Log lines of the production code enter the timeline.
+/// Adds the log events of the production code to the timeline.
 impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Timeline {
     fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
-        let mut shard = OfShard::default();
+        let mut shard = SpanShard::default();
         attributes.record(&mut shard);
-        if let (OfShard(Some(shard)), Some(span)) = (shard, context.span(id)) {
-            span.extensions_mut().insert(OfShard(Some(shard)));
+        if let (SpanShard(Some(shard)), Some(span)) = (shard, context.span(id)) {
+            span.extensions_mut().insert(SpanShard(Some(shard)));
         }
     }
 
@@ -115,25 +117,25 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Timeline {
         if !ours || *metadata.level() > most {
             return;
         }
-        let mut words = Words::default();
+        let mut words = EventText::default();
         event.record(&mut words);
         let spans = context.event_scope(event).into_iter().flatten();
         let shard =
-            spans.into_iter().find_map(|span| span.extensions().get::<OfShard>()?.0.clone());
+            spans.into_iter().find_map(|span| span.extensions().get::<SpanShard>()?.0.clone());
         if let Some(shard) = shard {
             words.fields.push_str(" of ");
             words.fields.push_str(&shard);
         }
-        let who = WHO.with_borrow(String::clone);
+        let who = CURRENT_MACHINE.with_borrow(String::clone);
         self.add(who, words.message + &words.fields);
     }
 }
 
-/// The shard of a span.
+/// The `shard` field of a tracing span.
 #[derive(Default)]
-struct OfShard(Option<String>);
+struct SpanShard(Option<String>);
 
-impl Visit for OfShard {
+impl Visit for SpanShard {
     fn record_debug(&mut self, field: &Field, value: &dyn std::fmt::Debug) {
         if field.name() == "shard" {
             self.0 = Some(format!("{value:?}"));
@@ -142,14 +144,14 @@ impl Visit for OfShard {
 }
 
 #[derive(Default)]
-struct Words {
+struct EventText {
     message: String,
     fields: String,
 }
 
-impl Visit for Words {
+impl Visit for EventText {
     fn record_debug(&mut self, field: &Field, value: &dyn std::fmt::Debug) {
-        // Into a String nothing fails.
+        // Writing to a `String` cannot fail.
         let _ = match field.name() {
             "message" => write!(self.message, "{value:?}"),
             name => write!(self.fields, " {name}={value:?}"),

@@ -1,8 +1,9 @@
-//! The verdict of a run: the invariants, then the figures.
+//! Checks the invariants of a run and computes its statistics.
 //!
-//! The shared checker covers acks, order, density and epochs. This adds: nobody saw a message that
-//! they may not see, the logs are whole, at their quorum and projected ([`durable`]), no byte of a
-//! zone rests outside it, no task has panicked, nothing grew without bound.
+//! The shared checker covers acks, ordering, gaps and epochs. This module also checks that no user
+//! received a message without permission, that the logs are complete, stored at quorum and
+//! projected ([`durable`]), that no data is stored outside its zone, that no task panicked, and
+//! that the number of tasks stayed bounded.
 
 mod agreements;
 mod amendments;
@@ -10,130 +11,146 @@ pub mod durable;
 pub mod figures;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use parking_lot::Mutex;
 use topology::World;
 use wire::change::{Change, Event, Recorded};
 use wire::{ConversationId, ShardId, UserId};
 
 use self::durable::Frames;
+use crate::cluster::Cluster;
 use crate::fault::Fault;
-use crate::ledger::{GuestSaw, Ledger};
+use crate::ledger::{GuestDelivery, Ledger};
 use crate::machine;
 use crate::observe::{OBSERVE_INTERVAL, Observer, millis, panicked};
 use crate::outcome::Outcome;
 use crate::panics;
 use crate::scenario::Scenario;
-use crate::site::Site;
 use crate::workload::operations::Invitations;
 use crate::workload::population::Population;
-use crate::workload::{Talk, marker};
+use crate::workload::{SimConversation, marker};
 
-/// Tasks of one node. With the few clients of a scenario, more is a leak.
+/// Maximum number of tasks on one node. Scenarios have few clients, so more indicates a leak.
 const TASKS_MAX: usize = 4_000;
-/// How far ahead of the truth the time of a message may lie.
+/// Maximum amount by which a message's timestamp may be ahead of the true time.
 const FUTURE_MAX: Duration = Duration::from_secs(120);
-/// Time to read the logs of all conversations.
+/// Time allowed for reading the logs of all conversations.
 const READ_LOGS_TIMEOUT: Duration = Duration::from_secs(30);
-/// Changes read of one conversation.
+/// Maximum number of changes read per conversation.
 const CHANGES_MAX: usize = 16_000;
 
 /// Every change of every conversation, read from the store.
 pub type Logs = BTreeMap<ConversationId, Vec<Change>>;
 
-/// The evidence for a verdict.
+/// The data from which the verdict is computed.
 pub struct Evidence<'a> {
     pub scenario: &'a Scenario,
-    /// With which seed.
+    /// The seed of the run.
     pub seed: u64,
-    /// The world at the end.
-    pub site: &'a Site,
-    /// The clients' side.
+    /// The cluster at the end of the run.
+    pub cluster: &'a Cluster,
+    /// The record of client activity.
     pub ledger: &'a Ledger,
-    /// The operators' side.
+    /// The recovery measurements.
     pub observer: &'a Observer,
     pub population: &'a Population,
-    pub talks: &'a [Talk],
+    pub conversations: &'a [SimConversation],
     /// The history of each conversation, from the store.
     pub logs: &'a Logs,
     /// The rows of each shard log.
     pub frames: &'a Frames,
     /// The guests' invitations.
     pub invitations: &'a Invitations,
-    /// Each fault with its begin and end, since the start of the run.
+    /// Each fault with its start and end time, measured from the start of the run.
     pub spans: &'a [(Fault, Duration, Duration)],
-    /// Start of the load, virtual milliseconds since the start of the run.
+    /// Start of the load, in virtual milliseconds since the start of the run.
     pub origin_ms: u64,
 }
 
-/// Reads conversations and shard logs from the store, each as its home region sees it, until both
-/// agree: a read cursor may still move. Unreadable ones are missing.
+/// Reads the conversations and shard logs from the store in their home regions. Retries until the
+/// two agree, because a read cursor may still be moving. Unreadable logs are omitted from the
+/// result.
 ///
 /// # Errors
-/// When the store's machine does not run.
-pub fn logs(site: &mut Site, world: &World, talks: &[Talk]) -> anyhow::Result<(Logs, Frames)> {
-    let end = site.now() + READ_LOGS_TIMEOUT;
+/// Fails if the replicas' machine is not running.
+pub fn logs(
+    cluster: &mut Cluster,
+    world: &World,
+    conversations: &[SimConversation],
+) -> anyhow::Result<(Logs, Frames)> {
+    let end = cluster.now() + READ_LOGS_TIMEOUT;
     loop {
-        let (logs, frames) = logs_now(site, world, talks)?;
-        if site.now() >= end || durable::check(&frames, &logs, &site.store, world).is_empty() {
+        let (logs, frames) = logs_now(cluster, world, conversations)?;
+        if cluster.now() >= end || durable::check(&frames, &logs, &cluster.store, world).is_empty()
+        {
             return Ok((logs, frames));
         }
-        let again = site.now() + OBSERVE_INTERVAL;
-        while site.now() < again {
-            site.step();
+        let again = cluster.now() + OBSERVE_INTERVAL;
+        while cluster.now() < again {
+            cluster.step();
         }
     }
 }
 
-/// The shards in which a conversation may have been.
-fn may_be_in(world: &World, talk: &Talk) -> Vec<ShardId> {
-    let born = talk.id.shard;
+/// Returns the shards that a conversation may have been in.
+fn possible_shards(world: &World, conversation: &SimConversation) -> Vec<ShardId> {
+    let born = conversation.id.shard;
     let regions =
         world.zone(born.zone).map_or_else(|| vec![born.home], |zone| zone.regions.clone());
     regions.into_iter().map(|home| ShardId { home, ..born }).collect()
 }
 
-fn logs_now(site: &mut Site, world: &World, talks: &[Talk]) -> anyhow::Result<(Logs, Frames)> {
-    let there = site.beside_the_store().context("the replicas run")?;
-    let shards: BTreeSet<ShardId> = talks.iter().flat_map(|talk| may_be_in(world, talk)).collect();
+fn logs_now(
+    cluster: &mut Cluster,
+    world: &World,
+    conversations: &[SimConversation],
+) -> anyhow::Result<(Logs, Frames)> {
+    let there = cluster.store_runtime().context("the replicas are not running")?;
+    let shards: BTreeSet<ShardId> = conversations
+        .iter()
+        .flat_map(|conversation| possible_shards(world, conversation))
+        .collect();
     let read: Arc<Mutex<(Logs, Frames)>> = Arc::default();
-    for talk in talks {
-        let (store, read, id) = (site.store.store(talk.id.shard.home), Arc::clone(&read), talk.id);
+    for conversation in conversations {
+        let (store, read, id) =
+            (cluster.store.store(conversation.id.shard.home), Arc::clone(&read), conversation.id);
         there.spawn(async move {
             if let Ok(changes) = store.changes(id, 0, CHANGES_MAX).await {
                 let changes = changes.into_iter().map(Recorded::into_change).collect();
-                read.lock().unwrap_or_else(PoisonError::into_inner).0.insert(id, changes);
+                read.lock().0.insert(id, changes);
             }
         });
     }
     for shard in shards.iter().copied() {
-        let (replicas, read) = (Arc::clone(&site.store), Arc::clone(&read));
+        let (replicas, read) = (Arc::clone(&cluster.store), Arc::clone(&read));
         there.spawn(async move {
             if let Ok(frames) = durable::read(replicas, shard).await {
-                read.lock().unwrap_or_else(PoisonError::into_inner).1.insert(shard, frames);
+                read.lock().1.insert(shard, frames);
             }
         });
     }
-    let end = site.now() + READ_LOGS_TIMEOUT;
-    let is_read =
-        |(logs, frames): &(Logs, Frames)| logs.len() == talks.len() && frames.len() == shards.len();
-    while site.now() < end && !is_read(&read.lock().unwrap_or_else(PoisonError::into_inner)) {
-        site.step();
+    let end = cluster.now() + READ_LOGS_TIMEOUT;
+    let is_read = |(logs, frames): &(Logs, Frames)| {
+        logs.len() == conversations.len() && frames.len() == shards.len()
+    };
+    while cluster.now() < end && !is_read(&read.lock()) {
+        cluster.step();
     }
-    let read = read.lock().unwrap_or_else(PoisonError::into_inner);
+    let read = read.lock();
     Ok(read.clone())
 }
 
-/// Judges the run. The outcome lists the broken invariants.
+/// Checks all invariants and returns the outcome, which lists the violations.
 #[must_use]
 pub fn judge(evidence: &Evidence<'_>) -> Outcome {
-    let now_ms = millis(evidence.site.now());
+    let now_ms = millis(evidence.cluster.now());
     let broken = |invariant: &str, what: String| evidence.ledger.broken(invariant, now_ms, what);
-    for talk in evidence.talks {
-        if !evidence.logs.contains_key(&talk.id) {
-            broken("unreadable", format!("the log of {} could not be read", talk.id));
+    for conversation in evidence.conversations {
+        if !evidence.logs.contains_key(&conversation.id) {
+            broken("unreadable", format!("the log of {} could not be read", conversation.id));
         }
     }
     for change in evidence.logs.values() {
@@ -144,7 +161,7 @@ pub fn judge(evidence: &Evidence<'_>) -> Outcome {
         let renamed = renames.get(id).cloned().unwrap_or_default();
         agreements::check(log, &renamed).into_iter().for_each(|what| broken("agreed", what));
     }
-    let latest = machine::EPOCH.saturating_add(evidence.site.now()) + FUTURE_MAX;
+    let latest = machine::EPOCH.saturating_add(evidence.cluster.now()) + FUTURE_MAX;
     for change in evidence
         .logs
         .values()
@@ -157,23 +174,28 @@ pub fn judge(evidence: &Evidence<'_>) -> Outcome {
             );
         }
     }
-    for talk in evidence.talks.iter().filter(|talk| !evidence.frames.contains_key(&talk.id.shard)) {
-        broken("unreadable", format!("the log of {} could not be read", talk.id.shard));
+    for conversation in evidence
+        .conversations
+        .iter()
+        .filter(|conversation| !evidence.frames.contains_key(&conversation.id.shard))
+    {
+        broken("unreadable", format!("the log of {} could not be read", conversation.id.shard));
     }
     let world = &evidence.scenario.world;
     for (invariant, what) in
-        durable::check(evidence.frames, evidence.logs, &evidence.site.store, world)
+        durable::check(evidence.frames, evidence.logs, &evidence.cluster.store, world)
     {
         broken(invariant, what);
     }
-    may_see(evidence).into_iter().for_each(|what| broken("seen-by-a-stranger", what));
-    rests_inside(evidence).into_iter().for_each(|what| broken("residency", what));
-    for panic in panics::heard().into_iter().chain(panicked(evidence.site)) {
+    check_permissions(evidence).into_iter().for_each(|what| broken("seen-by-a-stranger", what));
+    check_residency(evidence).into_iter().for_each(|what| broken("residency", what));
+    for panic in panics::recorded().into_iter().chain(panicked(evidence.cluster)) {
         broken("panic", panic);
     }
-    let is_stranger = |fault: &Fault| matches!(fault, Fault::ShutOut { .. } | Fault::Liar { .. });
-    // With other faults, an owner may have been dead.
-    if evidence.scenario.faults.iter().all(|planned| is_stranger(&planned.fault)) {
+    let is_membership_fault =
+        |fault: &Fault| matches!(fault, Fault::ShutOut { .. } | Fault::Liar { .. });
+    // With other faults, the owner may really have failed.
+    if evidence.scenario.faults.iter().all(|planned| is_membership_fault(&planned.fault)) {
         evidence.observer.usurped.iter().for_each(|what| broken("usurped", what.clone()));
     }
     let (tasks, node) = &evidence.observer.most_tasks;
@@ -184,7 +206,7 @@ pub fn judge(evidence: &Evidence<'_>) -> Outcome {
     figures::outcome(evidence, broken, counts)
 }
 
-/// `ver` and `seq` go up by one, epochs never fall.
+/// Checks that `ver` and `seq` increase by one and that epochs never decrease.
 fn dense(changes: &[Change]) -> Option<String> {
     let (mut ver, mut seq, mut epoch) = (0, 0, wire::Epoch(0));
     for change in changes {
@@ -211,13 +233,16 @@ fn dense(changes: &[Change]) -> Option<String> {
     None
 }
 
-/// A guest was shown only messages within one of their memberships, or was invited again before
-/// that.
-fn may_see(evidence: &Evidence<'_>) -> Vec<String> {
-    let mut strangers = Vec::new();
-    for GuestSaw { user, conversation, ver, epoch, at_ms } in evidence.ledger.guests_saw() {
+/// Checks that guests received only messages from their memberships, or earlier history after an
+/// invitation.
+fn check_permissions(evidence: &Evidence<'_>) -> Vec<String> {
+    let mut violations = Vec::new();
+    for GuestDelivery { user, conversation, ver, epoch, at_ms } in
+        evidence.ledger.guest_deliveries()
+    {
         let Some(log) = evidence.logs.get(&conversation) else { continue };
-        // The log no longer has the membership of changes that were lost with their region.
+        // If the change was lost with its region, the log no longer shows the membership at that
+        // time.
         let is_lost = log.iter().any(|change| change.ver <= ver && change.epoch > epoch);
         if is_lost || is_member_at(log, &user, ver) {
             continue;
@@ -226,11 +251,11 @@ fn may_see(evidence: &Evidence<'_>) -> Vec<String> {
         if !evidence.invitations.any(&user, conversation, 0..=at_ms)
             || !joins_after(log, &user, ver)
         {
-            strangers
+            violations
                 .push(format!("{user} was shown ver {ver} of {conversation} and was no member"));
         }
     }
-    strangers
+    violations
 }
 
 fn is_member_at(log: &[Change], user: &UserId, ver: u64) -> bool {
@@ -259,15 +284,15 @@ fn joins_after(log: &[Change], user: &UserId, ver: u64) -> bool {
     later.into_iter().any(joins)
 }
 
-/// The marker of a zone's messages is in no replica outside the zone.
-fn rests_inside(evidence: &Evidence<'_>) -> Vec<String> {
+/// Checks that no replica outside a zone contains the marker of the zone's messages.
+fn check_residency(evidence: &Evidence<'_>) -> Vec<String> {
     let world = &evidence.scenario.world;
     let mut outside = Vec::new();
     for tenant in &world.tenants {
         let Some(zone) = world.zone(tenant.zone) else { continue };
         let needle = marker(world, &tenant.id);
         for region in world.regions.iter().filter(|region| !zone.regions.contains(&region.id)) {
-            if evidence.site.store.holds(region.id, needle.as_bytes()) {
+            if evidence.cluster.store.holds(region.id, needle.as_bytes()) {
                 outside.push(format!("bytes of zone {} rest in {}", zone.name, region.name));
             }
         }

@@ -1,15 +1,15 @@
-//! The simulated clients, their conversations, and their shared state. Each region's clients run on
-//! a machine of their own.
+//! The simulated clients, their conversations and their shared state. Each region's clients run on
+//! a separate machine.
 //!
-//! | module | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`population`] | draws the users and their planned conversations |
-//! | [`setup`] | creates the conversations, over HTTP |
-//! | [`writer`] | a writer with the SDK: sends, retries, flaps, changes edges |
-//! | [`watcher`] | a watcher without the SDK, which detects an edge's mistakes |
-//! | [`operations`] | changes members, reads history |
-//! | [`amendments`] | edits, deletes and reacts to messages |
-//! | [`agreements`] | renames groups, pins messages |
+//! | [`population`] | Generates the users and plans their conversations |
+//! | [`setup`] | Creates the conversations over HTTP |
+//! | [`writer`] | An SDK client that sends, retries, reconnects and switches edges |
+//! | [`watcher`] | A client without the SDK that detects protocol errors of edges |
+//! | [`operations`] | Changes members and reads history |
+//! | [`amendments`] | Edits, deletes and reacts to messages |
+//! | [`agreements`] | Renames groups and pins messages |
 
 pub mod agreements;
 pub mod amendments;
@@ -31,36 +31,36 @@ use wire::{ConversationId, DeviceId, NodeRole, RegionId, TenantId, UserId};
 
 use crate::ledger::Ledger;
 use crate::net::SimNet;
-use crate::nodes::Material;
+use crate::nodes::NodeResources;
 use crate::observe::millis;
 
-/// Tokens are asked for anew before each connection, so they need not last.
+/// Lifetime of a token. It can be short, because each connection requests a new one.
 const TOKEN_TTL_S: u64 = 15 * 60;
 
 /// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// Connect.
+    /// Clients connect.
     Settle,
-    /// Send.
+    /// Clients send messages.
     Load,
-    /// Send nothing new; wait for acks.
+    /// Clients stop sending new messages and wait for outstanding acks.
     Quiesce,
 }
 
-/// An existing conversation.
+/// A conversation that has been created.
 #[derive(Clone, Debug)]
-pub struct Talk {
+pub struct SimConversation {
     pub id: ConversationId,
     pub tenant: TenantId,
     pub members: Vec<UserId>,
-    /// Its creator; in a group, the owner.
+    /// The creator, who is also the owner of a group.
     pub owner: UserId,
-    /// Only groups change members.
+    /// Whether this is a group. Only groups have membership changes.
     pub is_group: bool,
 }
 
-/// Shared state of one region's clients; cheap to clone.
+/// The state shared by one region's clients. Cheap to clone.
 #[derive(Clone)]
 pub struct Workload {
     pub region: RegionId,
@@ -69,41 +69,41 @@ pub struct Workload {
     pub ledger: Ledger,
     /// The current phase.
     pub phase: watch::Receiver<Phase>,
-    /// Interval at which each client reconnects, milliseconds; none: never.
+    /// Interval in milliseconds at which each client reconnects, or `None` to stay connected.
     pub flap: watch::Receiver<Option<u64>>,
-    material: Arc<Material>,
+    resources: Arc<NodeResources>,
     began: Instant,
 }
 
 impl Workload {
-    /// Call it on the clients' own machine, at the start.
+    /// Creates the shared state. Call this on the clients' machine at the start of the run.
     #[must_use]
     pub fn new(
         region: RegionId,
-        material: &Arc<Material>,
+        resources: &Arc<NodeResources>,
         ledger: Ledger,
         phase: watch::Receiver<Phase>,
         flap: watch::Receiver<Option<u64>>,
     ) -> Self {
-        let world = Arc::clone(&material.world);
+        let world = Arc::clone(&resources.world);
         Self {
             region,
             world,
             ledger,
             phase,
             flap,
-            material: Arc::clone(material),
+            resources: Arc::clone(resources),
             began: Instant::now(),
         }
     }
 
-    /// Virtual milliseconds since the start.
+    /// Returns the virtual milliseconds since the start of the run.
     #[must_use]
     pub fn now_ms(&self) -> u64 {
         millis(self.began.elapsed())
     }
 
-    /// The edges that may serve this tenant, nearest first, each region's in their order.
+    /// Returns the URLs of the edges that may serve this tenant, nearest region first.
     #[must_use]
     pub fn edges(&self, tenant: &TenantId) -> Vec<String> {
         let Some(zone) = self.world.tenant(tenant).map(|tenant| tenant.zone) else {
@@ -112,7 +112,7 @@ impl Workload {
         let serving: Vec<RegionId> = self.world.regions.iter().map(|region| region.id).collect();
         let mut near = self.world.nearest_first(self.region, &serving);
         near.retain(|region| self.world.edge_serves(*region, zone) == ServeDecision::Yes);
-        // Inside the zone first.
+        // Prefer regions inside the zone.
         near.sort_by_key(|region| {
             !self.world.zone(zone).is_some_and(|zone| zone.regions.contains(region))
         });
@@ -122,11 +122,11 @@ impl Workload {
             .flat_map(|region| region.nodes());
         nodes
             .filter(|node| node.role == NodeRole::Edge)
-            .map(|node| self.material.edge_url(&node))
+            .map(|node| self.resources.edge_url(&node))
             .collect()
     }
 
-    /// The same list, rotated by one after each turn.
+    /// Returns [`Self::edges`] as SDK endpoints, rotated left by the current value of `turn`.
     #[must_use]
     pub fn turning_edges(&self, tenant: &TenantId, turn: &Arc<AtomicUsize>) -> Arc<dyn Endpoints> {
         let (workload, tenant, turn) = (self.clone(), tenant.clone(), Arc::clone(turn));
@@ -138,14 +138,14 @@ impl Workload {
         })
     }
 
-    /// A token, as from the tenant's identity provider.
+    /// Issues a token, as the tenant's identity provider would.
     #[must_use]
     pub fn token(&self, tenant: &TenantId, user: &UserId, device: &DeviceId) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        self.material.issuer.issue(tenant, user, Some(device), TOKEN_TTL_S, millis(now))
+        self.resources.issuer.issue(tenant, user, Some(device), TOKEN_TTL_S, millis(now))
     }
 
-    /// Tokens for the SDK, a new one for each connection.
+    /// Returns a token source for the SDK that issues a new token for each connection.
     #[must_use]
     pub fn tokens(&self, tenant: &TenantId, user: &UserId, device: &DeviceId) -> Arc<dyn Tokens> {
         let (workload, tenant, user, device) =
@@ -155,7 +155,7 @@ impl Workload {
         })
     }
 
-    /// Options of an SDK client of this user, whose choices follow from `seed`.
+    /// Returns the options for this user's SDK client, with its random choices seeded by `seed`.
     #[must_use]
     pub fn options(
         &self,
@@ -170,27 +170,27 @@ impl Workload {
         client::Options { seed: Some(seed), ..options }
     }
 
-    /// Resolves at this phase or a later one.
+    /// Waits until the run reaches `wanted` or a later phase.
     pub async fn wait_for(&self, wanted: Phase) {
-        // The run outlives its clients.
+        // This cannot fail, because the run that holds the sender outlives its clients.
         let _ = self.phase.clone().wait_for(|phase| *phase >= wanted).await;
     }
 }
 
-/// Every user has one device.
+/// Returns the device ID that all simulated users have.
 #[must_use]
 pub fn device() -> DeviceId {
     DeviceId::new("phone-1").expect("a short plain name")
 }
 
-/// A user of this name; names are made from region and tenant names, which are shorter than what a
-/// user id may be.
+/// Returns the user ID for `name`. Names are built from region and tenant names, so they fit the
+/// length limit.
 #[must_use]
 pub fn user(name: &str) -> UserId {
     UserId::new(name).expect("a short name")
 }
 
-/// A marker in every message of a zone and nowhere else.
+/// Returns the marker that appears in every message of the tenant's zone and nowhere else.
 #[must_use]
 pub fn marker(world: &World, tenant: &TenantId) -> String {
     let zone = world.zone_of(tenant).map(|zone| zone.name.clone()).unwrap_or_default();

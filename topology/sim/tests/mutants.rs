@@ -1,7 +1,7 @@
-//! The checker, checked: each step of the protocol that is broken on purpose is noticed by some
-//! seed of the first few.
+//! Tests the invariant checks: each mutant must be detected by one of the first few seeds.
 //!
-//! A test program of its own, with one test: fail points are switched for the whole process.
+//! This is a separate test binary with a single test, because fail points are global to the
+//! process.
 
 #![allow(clippy::unwrap_used)]
 
@@ -19,24 +19,25 @@ use topology::world::Fence;
 
 #[test]
 #[ignore = "soak: mutants"]
-fn every_broken_step_is_noticed() {
+fn every_mutant_is_detected() {
     let mut unnoticed = Vec::new();
     for &mutant in Mutant::value_variants() {
         Mutant::arm(Some(mutant)).unwrap();
         match caught(mutant) {
-            Some(told) => println!("{mutant}: {told}"),
+            Some(output) => println!("{mutant}: {output}"),
             None => unnoticed.push(mutant.to_string()),
         }
     }
     Mutant::arm(None).unwrap();
     assert!(
         unnoticed.is_empty(),
-        "not noticed by any of the seeds 1 to {SEEDS_MAX}: {}",
+        "not detected by any seed from 1 to {SEEDS_MAX}: {}",
         unnoticed.join(", ")
     );
 }
 
-/// Tried first, to spare CI the search. When the product changes, another seed may be needed.
+/// Returns the seed that last detected `mutant`. It is tried first to save CI the search, and may
+/// need updating when the product changes.
 fn last_caught_by(mutant: Mutant) -> u64 {
     const SEEDS: &[(Mutant, u64)] = &[
         (Mutant::NoFenceRead, 2),
@@ -65,7 +66,7 @@ fn explored(scenario: &str) -> Scenario {
 fn caught(mutant: Mutant) -> Option<String> {
     let scenario_of = move |seed| {
         let scenario = match mutant {
-            // Other durabilities hardly exercise it.
+            // Only zones with timed leases exercise this mutant.
             Mutant::LeaseNotWaitedFor => {
                 let drawn = draw::of_seed(seed);
                 Scenario { world: Arc::new(with_fence(&drawn.world, Fence::Lease)), ..drawn }
@@ -85,7 +86,7 @@ fn caught(mutant: Mutant) -> Option<String> {
                 let world = |_: &str| Ok(with_edges(&draw::explored(), 2));
                 Scenario::parse(include_str!("two-edges.toml"), &world).unwrap()
             }
-            // Few drawn scenarios reach it.
+            // Few random scenarios trigger these mutants.
             Mutant::SalvageUnflagged => shipped("region-failover").unwrap(),
             Mutant::AloneIsEnough => shipped("shut-out-core").unwrap(),
             Mutant::OwnClockIsEnough => shipped("wrong-clock").unwrap(),

@@ -1,8 +1,7 @@
-//! The simulator, held to what it promises: the same seed is the same run, to the byte, in two
-//! processes and in two threads; and what held goes on to hold. That a broken step of the protocol
-//! is noticed, `mutants.rs` shows.
+//! Tests that a seed reproduces the same run byte for byte across processes and threads, and that
+//! known seeds and scenarios still pass. `mutants.rs` tests that protocol bugs are detected.
 //!
-//! `tests/soak simulator` explores fresh seeds for `HEARTH_SIM_MINUTES`, starting at `HEARTH_SEED`.
+//! `tests/soak simulator` explores new seeds for `HEARTH_SIM_MINUTES`, starting at `HEARTH_SEED`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -21,81 +20,87 @@ use hearth_sim::scenario::{Scenario, with_edges, with_fence, with_log_kept, with
 use hearth_sim::{draw, report};
 use topology::world::Fence;
 
-/// Seeds that once failed, each with what it found. They hold now, and go on to. These were drawn
-/// before there were scenes.
+/// Regression seeds, each with the bug that it found. These were drawn before scenes existed.
 const KEPT_PLAIN: &[(u64, &str)] = &[
     (
         1_285,
-        "a core that restarts after its wall clock was set back was never believed alive again",
+        "a core that restarted after its wall clock was set back was never considered alive \
+         again",
     ),
     (
         1_157,
-        "a replica that lost power forgot confirmed projections: not with `commitlog_sync: batch`",
+        "a replica that lost power lost confirmed projections, which `commitlog_sync: \
+         batch` prevents",
     ),
-    (6, "a sync that a home did not answer is asked for again"),
-    (46, "an edge restarted after a power loss waits for its port"),
+    (6, "a sync that a home region did not respond to must be retried"),
+    (46, "an edge that restarts after a power loss must wait for its port"),
 ];
-/// And these with scenes, before there were timed leases.
+/// Regression seeds with scenes, drawn before timed leases existed.
 const KEPT: &[(u64, &str)] = &[
-    (1_003_723, "two cores that began to drain at the same moment never heard of each other again"),
-    (1_001_563, "what a client follows counts before the first message that comes"),
-    (1_003_870, "the same, at another edge"),
-    (1_000_526, "a drain that was ordered from a node that stood still came after its end"),
-    (1_001_335, "the same, and its region had no other core"),
-    (1_000_531, "a message that stands in a voided frame too is not at risk"),
+    (1_003_723, "two cores that started draining simultaneously never exchanged gossip again"),
+    (1_001_563, "a client's follow position must apply before the first message arrives"),
+    (1_003_870, "the same bug at another edge"),
+    (1_000_526, "a drain command to a paused node took effect after the drain had ended"),
+    (1_001_335, "the same bug in a region with no other core"),
+    (1_000_531, "a message that also appears in a voided frame is not at risk"),
 ];
-/// And these with timed leases, before regions were failed over.
+/// Regression seeds with timed leases, drawn before failovers existed.
 const KEPT_TIMED: &[(u64, &str)] = &[
-    (5_000_025, "a claimant waited for ever for an owner that had let go meanwhile"),
-    (5_000_256, "the same, under load"),
+    (5_000_025, "a claimant waited forever for an owner that had already released the shard"),
+    (5_000_256, "the same bug under load"),
 ];
 
-/// And these before single-region conversations moved.
+/// Regression seeds with failovers, drawn before single-region conversations could move.
 const KEPT_FAILED_OVER: &[(u64, &str)] = &[
     (
         7_000_262,
-        "a core that was restarted in the middle of a claim kept the timed lease that its successor waited for",
+        "a core that restarted during a claim kept the timed lease that its successor was \
+         waiting for",
     ),
-    (
-        7_000_665,
-        "a claim that lost its race across regions waited for the leases of those who live",
-    ),
-    (7_000_502, "the same, of a region that was failed over and back"),
+    (7_000_665, "a claim that lost a race across regions waited for the leases of live cores"),
+    (7_000_502, "the same bug in a region that was failed over and back"),
     (
         7_001_362,
-        "a core that died before its region was failed over could not let go, and the others of its region kept their leases",
+        "a core that crashed before its region was failed over could not release its \
+         shards, and the other cores of its region kept their leases",
     ),
 ];
-/// And these with all of it.
+/// Regression seeds with all of the above.
 const KEPT_MOVED: &[(u64, &str)] = &[
     (
         9_102_248,
-        "what a core carries to a shard of its own region, which another serves because the region is failed over, found no road",
+        "a core had no route to a shard of its own region that another region served after \
+         a failover",
     ),
     (
         2_000_110,
-        "a request that came before a new owner knew its unfinished moves, of which there were none, waited for ever",
+        "a request waited forever if it arrived before a new owner had loaded its empty \
+         list of unfinished moves",
     ),
 ];
-/// How long fresh seeds are explored unless `HEARTH_SIM_MINUTES` is set.
+/// Duration of the exploration in minutes, unless `HEARTH_SIM_MINUTES` is set.
 const DEFAULT_MINUTES: f64 = 1.0;
-/// Longer than any run.
+/// A log retention that is longer than any run, so that nothing is trimmed.
 const LOG_KEPT: Duration = Duration::from_secs(14 * 24 * 60 * 60);
-/// Seeds with which a region is failed over and back.
+/// Seeds for the failover and failback test.
 const FAILED_OVER: RangeInclusive<u64> = 2..=9;
-/// Seeds that every run of the tests explores, the same each time.
+/// The fixed seeds that every test run explores.
 const EXPLORED: RangeInclusive<u64> = 1..=40;
 /// Seeds for worlds with two edges in each region, which share a feed relay.
 const RELAYED: RangeInclusive<u64> = 100..=107;
-/// These failed once: the edges of a region did not agree on which of them is the presence hub.
+/// Regression seeds: the edges of a region disagreed on which of them was the presence hub.
 const TWO_HUBS: [u64; 2] = [6, 23];
-/// A relayed change overtook the owner's answer to a watch, and a waiting `sync` skipped messages.
+/// Regression seed: a relayed change overtook the owner's response to a watch, and a waiting `sync`
+/// skipped messages.
 const OVERTAKEN: u64 = 1_798_165_187_073;
-/// A new owner read a message for an edit, without its reactions, and then counted them from zero.
+/// Regression seed: a new owner loaded a message for an edit without its reactions, and then
+/// counted them from zero.
 const RECOUNTED: u64 = 27_000_360;
-/// A claimant waited for ever for rows that its follower had rebuilt from projections.
+/// Regression seed: a claimant waited forever for rows that its follower had rebuilt from
+/// projections.
 const REBUILT_TAIL: u64 = 28_000_552;
-/// An owner that had been replaced answered a page with less than the session had seen.
+/// Regression seed: a replaced owner served a page that was older than what the session had
+/// received.
 const STALE_OWNER: u64 = 31_002_087;
 
 fn run_of(scenario: &Scenario, seed: u64) -> Outcome {
@@ -105,27 +110,27 @@ fn run_of(scenario: &Scenario, seed: u64) -> Outcome {
 fn holds(outcome: &Outcome) {
     let Some(first) = outcome.broken.first() else { return };
     panic!(
-        "seed {}: {} at {} ms: {}\nagain: hearth sim replay {}",
+        "seed {}: {} at {} ms: {}\nto replay: hearth sim replay {}",
         outcome.seed, first.invariant, first.at_ms, first.what, outcome.seed
     );
 }
 
 #[test]
-fn the_same_seed_is_the_same_run_to_the_byte_in_two_processes() {
+fn a_seed_reproduces_the_same_run_in_two_processes() {
     let hash = |seed: u64| {
         let command = ["run", "region-loss", "--json", "--seed", &seed.to_string()];
-        let told = Command::new(env!("CARGO_BIN_EXE_hearth-sim")).args(command).output().unwrap();
-        let outcome: serde_json::Value = serde_json::from_slice(&told.stdout).unwrap();
+        let output = Command::new(env!("CARGO_BIN_EXE_hearth-sim")).args(command).output().unwrap();
+        let outcome: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
         outcome["hash"].as_str().unwrap().to_owned()
     };
     for seed in [11, 12] {
         assert_eq!(hash(seed), hash(seed), "seed {seed}");
-        assert_ne!(hash(seed), hash(seed + 100), "another seed is another run");
+        assert_ne!(hash(seed), hash(seed + 100), "different seeds produce different runs");
     }
 }
 
 #[test]
-fn the_same_seed_is_the_same_run_to_the_byte_in_two_threads_side_by_side() {
+fn a_seed_reproduces_the_same_run_in_concurrent_threads() {
     let scenario_of = |seed| (draw::of_seed(seed), RunOptions { seed, ..RunOptions::default() });
     let mut hashes: BTreeMap<u64, BTreeSet<String>> = BTreeMap::new();
     let seeds = [21, 22, 21, 23, 22, 22, 23, 21].into_iter();
@@ -138,7 +143,7 @@ fn the_same_seed_is_the_same_run_to_the_byte_in_two_threads_side_by_side() {
 }
 
 #[test]
-fn seeds_that_once_failed_hold() {
+fn regression_seeds_pass() {
     for (seed, found) in KEPT_PLAIN {
         println!("seed {seed}: {found}");
         holds(&run_of(&draw::plain(*seed), *seed));
@@ -146,24 +151,29 @@ fn seeds_that_once_failed_hold() {
     for (seed, found) in KEPT {
         println!("seed {seed}: {found}");
         let drawn =
-            without_failovers(without_region_moves(without_strangers(draw::of_seed(*seed))));
+            without_failovers(without_region_moves(without_later_variations(draw::of_seed(*seed))));
         let world = Arc::new(with_fence(&drawn.world, Fence::Read));
         holds(&run_of(&Scenario { world, ..drawn }, *seed));
     }
     for (seed, found) in KEPT_TIMED {
         println!("seed {seed}: {found}");
         holds(&run_of(
-            &without_failovers(without_region_moves(without_strangers(draw::of_seed(*seed)))),
+            &without_failovers(without_region_moves(without_later_variations(draw::of_seed(
+                *seed,
+            )))),
             *seed,
         ));
     }
     for (seed, found) in KEPT_FAILED_OVER {
         println!("seed {seed}: {found}");
-        holds(&run_of(&without_region_moves(without_strangers(draw::of_seed(*seed))), *seed));
+        holds(&run_of(
+            &without_region_moves(without_later_variations(draw::of_seed(*seed))),
+            *seed,
+        ));
     }
     for (seed, found) in KEPT_MOVED {
         println!("seed {seed}: {found}");
-        holds(&run_of(&without_strangers(draw::of_seed(*seed)), *seed));
+        holds(&run_of(&without_later_variations(draw::of_seed(*seed)), *seed));
     }
 }
 
@@ -172,14 +182,15 @@ fn without_region_moves(mut scenario: Scenario) -> Scenario {
     scenario
 }
 
-/// As seeds were drawn before anybody was shut out or lied, before logs were trimmed, before messages
-/// were amended, and with one edge in each region.
-fn without_strangers(mut scenario: Scenario) -> Scenario {
+/// Removes the variations that were added after the regression seeds were found: isolated cores,
+/// false gossip, log trimming, amendments, channels and a second edge per region.
+fn without_later_variations(mut scenario: Scenario) -> Scenario {
     scenario.world = Arc::new(with_edges(&with_log_kept(&scenario.world, LOG_KEPT), 1));
     scenario.load.amendments_per_s = 0.0;
     scenario.load.channel_share = 0.0;
-    let is_stranger = |fault: &Fault| matches!(fault, Fault::ShutOut { .. } | Fault::Liar { .. });
-    scenario.faults.retain(|planned| !is_stranger(&planned.fault));
+    let is_membership_fault =
+        |fault: &Fault| matches!(fault, Fault::ShutOut { .. } | Fault::Liar { .. });
+    scenario.faults.retain(|planned| !is_membership_fault(&planned.fault));
     scenario
 }
 
@@ -190,7 +201,7 @@ fn without_failovers(mut scenario: Scenario) -> Scenario {
 }
 
 #[test]
-fn every_scenario_that_comes_with_the_program_holds_faster_than_real_time() {
+fn every_built_in_scenario_passes_and_produces_a_report() {
     for (name, _) in SHIPPED {
         let scenario = shipped(name).unwrap();
         let outcome = run(&scenario, &RunOptions { seed: 1, ..RunOptions::default() }).unwrap();
@@ -199,27 +210,30 @@ fn every_scenario_that_comes_with_the_program_holds_faster_than_real_time() {
             outcome.virtual_ms, outcome.cpu_ms, outcome.counts.acked
         );
         holds(&outcome);
-        assert!(outcome.counts.acked > 50, "{name}: hardly anything was said");
+        assert!(outcome.counts.acked > 50, "{name}: too few messages were acknowledged");
         let page = report::html(&outcome);
-        assert!(page.contains(name) && page.contains(&outcome.hash), "{name}: the report names it");
+        assert!(
+            page.contains(name) && page.contains(&outcome.hash),
+            "{name}: the report has the scenario's name and hash"
+        );
     }
 }
 
 #[test]
-fn a_region_that_is_failed_over_loses_nothing_for_good() {
+fn a_failover_loses_no_message_permanently() {
     let mut scenario = shipped("region-failover").unwrap();
     for seed in FAILED_OVER {
         scenario.load.channel_share = (seed % 2) as f64;
         let outcome = run_of(&scenario, seed);
         holds(&outcome);
         let missing = outcome.counts.recovered;
-        println!("seed {seed}: {missing} messages were missing until the region came back");
-        assert!(missing > 0, "seed {seed}: there was nothing to bring back");
+        println!("seed {seed}: {missing} messages were missing until the region returned");
+        assert!(missing > 0, "seed {seed}: no message needed recovery");
     }
 }
 
 #[test]
-fn everybody_is_seen_as_they_are_though_edges_die_and_users_wander() {
+fn presence_converges_when_edges_fail_and_users_switch_edges() {
     let world = |_: &str| Ok(with_edges(&draw::explored(), 2));
     for file in [include_str!("two-edges.toml"), include_str!("cut-off-again.toml")] {
         let scenario = Scenario::parse(file, &world).unwrap();
@@ -231,12 +245,12 @@ fn everybody_is_seen_as_they_are_though_edges_die_and_users_wander() {
 }
 
 #[test]
-fn the_same_drawn_seeds_as_ever_hold() {
+fn a_fixed_range_of_random_scenarios_passes() {
     explored_hold(EXPLORED, None, draw::of_seed);
 }
 
 #[test]
-fn drawn_seeds_hold_where_two_edges_share_a_feed_relay() {
+fn random_scenarios_pass_with_two_edges_sharing_a_feed_relay() {
     let two_edges = |seed| draw::draw(&Arc::new(with_edges(&draw::world_of(seed), 2)), seed);
     TWO_HUBS.iter().for_each(|seed| holds(&run_of(&two_edges(*seed), *seed)));
     for seed in [OVERTAKEN, RECOUNTED, REBUILT_TAIL, STALE_OWNER] {
@@ -247,7 +261,7 @@ fn drawn_seeds_hold_where_two_edges_share_a_feed_relay() {
 
 #[test]
 #[ignore = "soak: simulator"]
-fn fresh_seeds_hold() {
+fn invariants_hold_for_fresh_seeds() {
     let minutes =
         std::env::var("HEARTH_SIM_MINUTES").map_or(DEFAULT_MINUTES, |it| it.parse().unwrap());
     let clock = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();

@@ -1,6 +1,6 @@
 use super::*;
 
-/// A world with nothing wrong; the line numbers below count from its first line.
+/// A valid world. The line numbers in the tests below refer to it.
 const GOOD: &str = r#"name = "good"
 [[region]]
 id = 1
@@ -50,7 +50,7 @@ fn errors(text: &str) -> Vec<String> {
     parse(text).unwrap_err().0.iter().map(ToString::to_string).collect()
 }
 
-/// The one error that replacing `from` with `to` leads to.
+/// Returns the single error that results from replacing `from` with `to` in [`GOOD`].
 fn broken(from: &str, to: &str) -> String {
     assert!(GOOD.contains(from), "{from}");
     let errors = errors(&GOOD.replacen(from, to, 1));
@@ -59,7 +59,7 @@ fn broken(from: &str, to: &str) -> String {
 }
 
 #[test]
-fn a_good_file_says_what_it_says() {
+fn a_valid_file_is_parsed_correctly() {
     let world = parse(GOOD).unwrap();
     assert_eq!(world.name, "good");
     assert_eq!(
@@ -247,7 +247,7 @@ fn every_error_names_its_line_and_a_hint() {
 }
 
 #[test]
-fn a_bad_region_name_is_refused() {
+fn an_invalid_region_name_is_rejected() {
     for bad in ["Keys", "a/b", "..", "-a", "1a", "ä", ""] {
         let errors = errors(&GOOD.replace("\"middle\"", &format!("\"{bad}\"")));
         assert!(errors[0].contains("invalid region name"), "{bad}: {errors:?}");
@@ -257,7 +257,7 @@ fn a_bad_region_name_is_refused() {
 }
 
 #[test]
-fn a_zone_of_one_region_is_refused_multi_region_with_its_own_reason() {
+fn multi_region_durability_in_a_one_region_zone_has_a_specific_error() {
     let error =
         errors(&GOOD.replacen("[\"north\", \"south\"]\nfence", "[\"north\"]\nfence", 1).replacen(
             "durability = \"region\"",
@@ -268,7 +268,7 @@ fn a_zone_of_one_region_is_refused_multi_region_with_its_own_reason() {
 }
 
 #[test]
-fn all_errors_come_at_once_in_the_order_of_lines() {
+fn all_errors_are_reported_together_in_line_order() {
     let text = GOOD
         .replacen("lat = 60.0", "lat = 600.0", 1)
         .replacen("cores = 3", "cores = 0", 1)
@@ -283,14 +283,14 @@ fn all_errors_come_at_once_in_the_order_of_lines() {
 }
 
 #[test]
-fn what_is_not_toml_says_so_and_nothing_else() {
+fn invalid_toml_produces_only_a_syntax_error() {
     let errors = errors(&GOOD.replacen("id = 3", "id = ", 1));
     assert_eq!(errors.len(), 1, "{errors:?}");
     assert!(errors[0].starts_with("line 15: invalid TOML: "), "{errors:?}");
 }
 
 #[test]
-fn an_empty_file_lacks_everything() {
+fn an_empty_file_reports_every_missing_part() {
     let errors = errors("");
     for lacking in ["missing key \"name\"", "no region", "no zone", "no tenant"] {
         assert!(errors.iter().any(|error| error.contains(lacking)), "{lacking}: {errors:?}");
@@ -304,7 +304,7 @@ fn a_single_table_is_read_as_a_list_of_one() {
 }
 
 #[test]
-fn a_section_that_is_not_a_table_is_named() {
+fn a_section_that_is_not_a_table_is_reported() {
     let errors = errors("name = \"x\"\nregion = 1\nzone = [1]\n");
     assert!(errors.iter().any(|error| {
         error.starts_with("line 2: \"region\" must be a table; put its keys under a [[region]]")
@@ -327,7 +327,7 @@ fn every_default_and_example_has_the_type_of_its_key() {
 
 proptest::proptest! {
     #[test]
-    fn garbage_is_never_a_panic(noise in ".{0,200}", at in 0..GOOD.len(), cut in 0..60usize) {
+    fn malformed_certificates_never_cause_a_panic(noise in ".{0,200}", at in 0..GOOD.len(), cut in 0..60usize) {
         let _ = parse(&noise);
         let end = (at + cut).min(GOOD.len());
         let _ = parse(&format!("{}{noise}{}", &GOOD[..at], &GOOD[end..]));

@@ -3,7 +3,7 @@ use wire::ZoneId;
 
 use super::*;
 
-/// Three regions with this many cores each, and many shards.
+/// Returns a three-region world with `cores` cores per region and `shards` shards in each zone.
 fn world(cores: u16, shards: u16) -> World {
     let mut world = World::default_world();
     for region in &mut world.regions {
@@ -45,8 +45,8 @@ fn a_healthy_shard_is_served_at_home() {
     }
 }
 
-/// Pinned: two builds that disagree here would take shards from each other during a rolling
-/// upgrade.
+/// The result is pinned, because two builds that disagree would take shards from each other during
+/// a rolling upgrade.
 #[test]
 fn placement_is_the_same_in_every_process_of_every_build() {
     let world = World::default_world();
@@ -59,7 +59,7 @@ fn placement_is_the_same_in_every_process_of_every_build() {
 }
 
 #[test]
-fn the_table_of_owners_says_what_the_function_says() {
+fn the_owner_table_matches_the_owner_function() {
     let world = world(3, 16);
     let live = without(&all(&world), |core| core.region == RegionId(1));
     let owners = Owners::compute(&world, &live);
@@ -69,7 +69,7 @@ fn the_table_of_owners_says_what_the_function_says() {
 }
 
 #[test]
-fn a_lost_core_leaves_its_shards_to_others_of_its_region() {
+fn shards_of_a_lost_core_move_within_its_region() {
     let world = World::default_world();
     let shard = shard(1, Durability::Region);
     let live = all(&world);
@@ -81,7 +81,7 @@ fn a_lost_core_leaves_its_shards_to_others_of_its_region() {
 }
 
 #[test]
-fn a_lost_home_leaves_multi_region_shards_to_the_first_live_successor() {
+fn multi_region_shards_of_a_lost_region_move_to_the_first_live_successor() {
     let world = World::default_world();
     let shard = shard(1, Durability::MultiRegion);
     assert_eq!(region_order(&world, &shard, &all(&world)), [1, 2, 3].map(RegionId));
@@ -89,7 +89,7 @@ fn a_lost_home_leaves_multi_region_shards_to_the_first_live_successor() {
     let successor = owner(&world, &shard, &live).unwrap();
     assert_eq!(successor.region, RegionId(2));
     assert!(may_claim(&world, &shard, &successor, &live));
-    // With two of three regions gone the third sees no majority.
+    // With two of three regions lost, the third has no majority.
     let alone = without(&live, |core| core.region == RegionId(2));
     let last = owner(&world, &shard, &alone).unwrap();
     assert_eq!(last.region, RegionId(3));
@@ -97,7 +97,7 @@ fn a_lost_home_leaves_multi_region_shards_to_the_first_live_successor() {
 }
 
 #[test]
-fn a_lost_home_keeps_its_region_class_shards() {
+fn single_region_shards_wait_for_their_lost_home() {
     let world = World::default_world();
     let shard = shard(1, Durability::Region);
     let live = without(&all(&world), |core| core.region == RegionId(1));
@@ -106,7 +106,7 @@ fn a_lost_home_keeps_its_region_class_shards() {
 }
 
 #[test]
-fn a_home_that_is_failed_over_leaves_them_to_its_successor_even_when_it_lives() {
+fn shards_of_a_failed_over_region_move_to_its_successor_even_if_it_is_alive() {
     let world = World::default_world();
     let (ours, other) = (shard(1, Durability::Region), shard(2, Durability::Region));
     let failed_over = FailedOver::from([(ours.zone, ours.home)]);
@@ -121,20 +121,20 @@ fn a_home_that_is_failed_over_leaves_them_to_its_successor_even_when_it_lives() 
     assert_eq!(
         owner(&world, &other, &back),
         owner(&world, &other, &all(&world)),
-        "of other homes it says nothing"
+        "the failover does not affect other home regions"
     );
-    // A node that does not know of the failover asks the right core, or one that knows.
+    // A node that is unaware of the failover contacts the new owner, or a core that knows of it.
     let blind = without(&all(&world), |core| core.region == RegionId(1));
-    assert_eq!(whom_to_ask(&world, &ours, &blind), Some(successor));
-    assert_eq!(whom_to_ask(&world, &ours, &all(&world)).unwrap().region, RegionId(1));
+    assert_eq!(request_target(&world, &ours, &blind), Some(successor));
+    assert_eq!(request_target(&world, &ours, &all(&world)).unwrap().region, RegionId(1));
     assert_eq!(
         Owners::to_ask(&world, &blind).of(&ours).cloned(),
-        whom_to_ask(&world, &ours, &blind)
+        request_target(&world, &ours, &blind)
     );
 }
 
 #[test]
-fn a_home_alone_goes_on_claiming_its_own() {
+fn an_isolated_home_region_may_still_claim_its_own_shards() {
     let world = World::default_world();
     let shard = shard(1, Durability::MultiRegion);
     let alone = without(&all(&world), |core| core.region != RegionId(1));
@@ -143,12 +143,12 @@ fn a_home_alone_goes_on_claiming_its_own() {
 }
 
 #[test]
-fn a_draining_core_is_no_candidate() {
+fn a_draining_core_is_not_a_candidate() {
     let world = World::default_world();
     let nodes = world.nodes();
     let live = LiveNodes::from_view(nodes.iter().map(|node| (node, node.region == RegionId(1))));
     assert_eq!(live.of_region(RegionId(1)).count(), 0);
-    assert_eq!(live.cores().count(), 4, "no edges");
+    assert_eq!(live.cores().count(), 4, "edges are not counted");
     assert_eq!(
         owner(&world, &shard(1, Durability::MultiRegion), &live).unwrap().region,
         RegionId(2)
@@ -170,7 +170,7 @@ fn a_region_outside_the_zone_is_never_a_candidate() {
 }
 
 #[test]
-fn successors_that_the_file_leaves_out_come_nearest_first() {
+fn unlisted_successors_are_ordered_nearest_first() {
     let mut world = World::default_world();
     world.regions[2].successors.clear();
     let names: Vec<String> = region_order(&world, &shard(3, Durability::MultiRegion), &all(&world))
@@ -181,7 +181,7 @@ fn successors_that_the_file_leaves_out_come_nearest_first() {
 }
 
 #[test]
-fn a_shard_that_the_world_does_not_have_is_nobodys() {
+fn an_unknown_shard_has_no_owner() {
     let world = World::default_world();
     let mut unknown = shard(1, Durability::MultiRegion);
     unknown.n = 99;
@@ -207,10 +207,10 @@ fn the_shards_of_a_region_are_spread_over_its_cores() {
     }
 }
 
-/// Of S shards homed in a region of n cores, a joining core takes about S/(n+1), evenly from all,
-/// and no shard moves between two others. When it leaves, exactly those move back. The bounds limit
-/// how far the share may be from S/(n+1): over all inputs drawn here, the furthest are 0.43 and
-/// 1.64 times it.
+/// Checks that a core joining a region with S shards and n cores takes about S/(n+1) of them, and
+/// that no shard moves between two other cores. When it leaves, exactly those shards move back.
+/// Over all inputs generated here, its share ranges from 0.43 to 1.64 times S/(n+1), which
+/// determines the bounds.
 fn a_newcomer_takes_only_its_share(cores: u16, newcomer: &str) -> Result<(), TestCaseError> {
     let world = world(cores, 256);
     let before = all(&world);
@@ -221,14 +221,14 @@ fn a_newcomer_takes_only_its_share(cores: u16, newcomer: &str) -> Result<(), Tes
     for shard in world.all_shards() {
         let (from, to) = (old.of(&shard).unwrap(), new.of(&shard).unwrap());
         if from != to {
-            prop_assert_eq!(to, &newcomer, "{} moved between two others", shard);
+            prop_assert_eq!(to, &newcomer, "{} moved between two existing cores", shard);
             moved += 1;
         }
     }
     let fair = world.shards_homed_in(newcomer.region).len() as f64 / f64::from(cores + 1);
     prop_assert!(
         (fair * 0.4..fair * 1.7).contains(&f64::from(moved)),
-        "{} moved, {} would be fair",
+        "{} shards moved, expected about {}",
         moved,
         fair
     );
@@ -239,13 +239,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_core_that_comes_or_goes_moves_only_its_own_share(cores in 1..12u16, name in 0..1000u16) {
+    fn adding_or_removing_a_core_moves_only_its_own_share(cores in 1..12u16, name in 0..1000u16) {
         a_newcomer_takes_only_its_share(cores, &format!("r2/core/new-{name}"))?;
     }
 
-    /// Whatever two nodes see, at most one core may claim in each view, and it is alive in it.
+    /// In any view of the live nodes, at most one core may claim a shard, and that core is alive in
+    /// the view.
     #[test]
-    fn in_any_view_at_most_one_may_claim(dead in proptest::collection::vec(any::<bool>(), 9)) {
+    fn at_most_one_core_may_claim_a_shard_in_any_view(dead in proptest::collection::vec(any::<bool>(), 9)) {
         let world = World::default_world();
         let nodes = world.nodes();
         let live = LiveNodes::new(nodes.iter().zip(&dead).filter(|(_, dead)| !**dead).map(|(node, _)| node.clone()));
@@ -258,31 +259,31 @@ proptest! {
 }
 
 #[test]
-fn a_core_that_sees_nobody_or_too_few_regions_has_no_company() {
+fn a_core_that_sees_no_peer_or_too_few_regions_is_isolated() {
     let world = world(2, 4);
     let me = node("r1/core/1");
     let zone = ZoneId(1);
     let sees = |names: &[&str]| {
         let others: Vec<NodeId> = names.iter().map(|name| node(name)).collect();
-        has_company(&world, zone, &me, &others)
+        is_connected_to_zone(&world, zone, &me, &others)
     };
     assert!(!sees(&[]));
-    assert!(!sees(&["r1/core/1"]), "itself is no company");
-    assert!(!sees(&["r1/core/2", "r1/edge/1"]), "one region of three");
+    assert!(!sees(&["r1/core/1"]), "the core itself does not count");
+    assert!(!sees(&["r1/core/2", "r1/edge/1"]), "one region of three is not a majority");
     assert!(sees(&["r2/core/1"]));
-    assert!(sees(&["r3/edge/1"]), "an edge shows that it is not shut out");
-    assert!(!has_company(&world, ZoneId(99), &me, &[node("r2/core/1")]));
+    assert!(sees(&["r3/edge/1"]), "reaching an edge shows that the core is not isolated");
+    assert!(!is_connected_to_zone(&world, ZoneId(99), &me, &[node("r2/core/1")]));
 }
 
 #[test]
-fn the_only_node_of_a_zone_needs_no_company() {
+fn the_only_node_of_a_zone_is_never_isolated() {
     let mut world = World::shipped("one-region").unwrap();
     let me = node("r1/core/1");
     for region in &mut world.regions {
         (region.cores, region.edges) = (1, 0);
     }
-    assert!(has_company(&world, world.zones[0].id, &me, &[]));
+    assert!(is_connected_to_zone(&world, world.zones[0].id, &me, &[]));
     world.regions[0].cores = 2;
-    assert!(!has_company(&world, world.zones[0].id, &me, &[]));
-    assert!(has_company(&world, world.zones[0].id, &me, &[node("r1/core/2")]));
+    assert!(!is_connected_to_zone(&world, world.zones[0].id, &me, &[]));
+    assert!(is_connected_to_zone(&world, world.zones[0].id, &me, &[node("r1/core/2")]));
 }

@@ -1,4 +1,4 @@
-//! What a node says of its world, so that nodes notice when they run in different ones.
+//! Digests of a world, which nodes exchange to detect that their configurations differ.
 
 use std::collections::BTreeSet;
 
@@ -9,9 +9,9 @@ use wire::stream::WorldDigests;
 use super::{World, Zone};
 
 impl World {
-    /// The digests that nodes compare. No order in the file changes them, and neither do the public
-    /// keys of tenants' identity providers, how long their users may edit, delays and losses of links,
-    /// and the age of logs.
+    /// Returns the digests that nodes compare. They do not depend on any order in the file, the
+    /// public keys of identity providers, edit windows, link delays and loss rates, or log
+    /// retention.
     #[must_use]
     pub fn claim(&self) -> WorldDigests {
         let mut founding: Vec<(ZoneId, u64)> =
@@ -39,7 +39,7 @@ impl World {
 }
 
 impl Zone {
-    /// The values that must never change, in one line: what the store keeps of them.
+    /// Formats the zone's immutable settings as one line, which the store persists.
     #[must_use]
     pub fn founding(&self) -> String {
         let regions: Vec<String> =
@@ -83,12 +83,12 @@ mod tests {
     }
 
     #[test]
-    fn no_order_in_a_file_makes_another_world() {
+    fn the_order_in_the_file_does_not_affect_the_digests() {
         assert_eq!(reordered().claim(), World::default_world().claim());
     }
 
     #[test]
-    fn other_shards_are_another_founding_and_another_limit_another_digest() {
+    fn founding_shards_affect_the_founding_digest_and_limits_only_the_main_digest() {
         let world = World::default_world();
         let (mut shards, mut limit) = (world.clone(), world.clone());
         shards.zones[0].founding_shards += 1;
@@ -98,10 +98,10 @@ mod tests {
         assert_ne!(limit.claim().digest, world.claim().digest);
     }
 
-    /// What an operator met: an edge with the regions of a zone in another order gave users other
-    /// conversations.
+    /// Regression test: an edge whose file listed a zone's regions in a different order mapped
+    /// users to different conversations.
     #[test]
-    fn the_order_of_a_zones_regions_changes_no_conversation() {
+    fn the_order_of_a_zones_regions_does_not_affect_conversation_ids() {
         let text = include_str!("../../worlds/three-regions.toml");
         let world = World::parse(text).unwrap();
         let order = r#"regions = ["eu-west", "us-east", "ap-south"]"#;

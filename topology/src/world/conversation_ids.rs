@@ -1,5 +1,6 @@
-//! Where a conversation is born, and so under which id. Ids are for ever: their inputs must never
-//! change for a zone that holds data, hence the founding regions and shards.
+//! Derives the ID and initial shard of new conversations. IDs are permanent, so their inputs must
+//! never change once a zone stores data. This is why a zone records its founding regions and shard
+//! count.
 
 use wire::{
     ConversationId, ConversationKind, Durability, RegionId, ShardId, TenantId, UserId, ZoneId,
@@ -8,9 +9,9 @@ use wire::{
 use super::{World, Zone};
 
 impl World {
-    /// Where a group is born unless its creator says: the tenant's own choice, or the region of the
-    /// edge that was asked, or, if that may not hold the tenant's data, the nearest that may. None
-    /// when the tenant is unknown.
+    /// Returns the default home region of a new group: the tenant's configured home, or else the
+    /// region of the tenant's zone that is nearest to `asked_in`, the region that received the
+    /// request. Returns `None` if the tenant is unknown.
     #[must_use]
     pub fn birth_home(&self, tenant: &TenantId, asked_in: RegionId) -> Option<RegionId> {
         let zone = self.zone_of(tenant)?;
@@ -18,8 +19,9 @@ impl World {
         chosen.or_else(|| self.nearest_first(asked_in, &zone.regions).first().copied())
     }
 
-    /// The id of a new group, or none when the tenant is unknown, its zone does not include `home`,
-    /// or its zone does not offer the durability. `random` is 16 unguessable bytes.
+    /// Returns the ID of a new group. `random` must be 16 unpredictable bytes. Returns `None` if
+    /// the tenant is unknown, or if its zone does not include `home` or does not offer
+    /// `durability`.
     #[must_use]
     pub fn new_group_id(
         &self,
@@ -37,35 +39,35 @@ impl World {
         Some(ConversationId { kind: ConversationKind::Group, shard, unique: random })
     }
 
-    /// The id of the direct conversation of two users, whoever asks first and wherever. None when
-    /// the tenant is unknown.
+    /// Returns the ID of the direct conversation between two users, which is the same in every
+    /// region and for either order of the users. Returns `None` if the tenant is unknown.
     #[must_use]
     pub fn direct_id(&self, tenant: &TenantId, a: &UserId, b: &UserId) -> Option<ConversationId> {
         self.derived(ConversationKind::Direct, tenant, ConversationId::direct_key(tenant, a, b))
     }
 
-    /// The id of a user's own stream. None when the tenant is unknown.
+    /// Returns the ID of a user's stream, or `None` if the tenant is unknown.
     #[must_use]
     pub fn user_stream_id(&self, tenant: &TenantId, user: &UserId) -> Option<ConversationId> {
         self.derived(ConversationKind::User, tenant, ConversationId::user_key(tenant, user))
     }
 
-    /// The id of the directory of a tenant's people whose names begin with a letter. None when the
-    /// tenant is unknown.
+    /// Returns the ID of the part of a tenant's user directory for names that start with `letter`,
+    /// or `None` if the tenant is unknown.
     #[must_use]
     pub fn directory_id(&self, tenant: &TenantId, letter: char) -> Option<ConversationId> {
         let key = ConversationId::directory_key(tenant, letter);
         self.derived(ConversationKind::People, tenant, key)
     }
 
-    /// The id of a tenant's table. None when the tenant is unknown.
+    /// Returns the ID of a tenant's table, or `None` if the tenant is unknown.
     #[must_use]
     pub fn table_id(&self, tenant: &TenantId, table: &str) -> Option<ConversationId> {
         self.derived(ConversationKind::Registry, tenant, ConversationId::table_key(tenant, table))
     }
 
-    /// The id of the table that belongs to a zone and to no tenant. It outlives the loss of a region
-    /// where the zone can. None when the zone is unknown.
+    /// Returns the ID of the zone-wide table that belongs to no tenant, or `None` if the zone is
+    /// unknown. The table is multi-region if the zone offers that.
     #[must_use]
     pub fn zone_table_id(&self, zone: ZoneId) -> Option<ConversationId> {
         let zone = self.zone(zone)?;
@@ -95,8 +97,8 @@ fn birth_region(zone: &Zone, unique: &[u8; 16]) -> RegionId {
     zone.founding_regions[usize::from(remainder(&unique[..8], regions))]
 }
 
-/// Spreads 8 bytes that are already random over `0..count`.
+/// Maps 8 uniformly random bytes to `0..count`.
 fn remainder(bytes: &[u8], count: u16) -> u16 {
     let word = u64::from_be_bytes(bytes.try_into().expect("8 bytes"));
-    u16::try_from(word % u64::from(count.max(1))).expect("less than a u16")
+    u16::try_from(word % u64::from(count.max(1))).expect("the remainder is less than a u16 divisor")
 }

@@ -1,4 +1,4 @@
-//! How far apart regions are.
+//! Network delay and loss between regions.
 
 use std::time::Duration;
 
@@ -6,28 +6,28 @@ use wire::RegionId;
 
 use super::{Link, Region, World};
 
-/// Mean radius of the earth, km.
+/// Mean radius of the Earth in kilometres.
 const EARTH_KM: f64 = 6371.0;
-/// Light in fibre, km per millisecond: two thirds of its speed in vacuum.
+/// Speed of light in fibre in kilometres per millisecond, two thirds of its speed in a vacuum.
 const FIBRE_KM_PER_MS: f64 = 200.0;
-/// How much longer cables are than the great circle, as commonly measured.
+/// Typical measured ratio of cable length to great-circle distance.
 const DETOUR: f64 = 1.5;
 
 impl World {
-    /// One way between two regions: what the file says, or what the coordinates give. Zero within a
-    /// region, and when the world does not know one of them.
+    /// Returns the one-way delay between two regions, as configured or else as estimated from their
+    /// coordinates. The delay is zero within a region and for an unknown region.
     #[must_use]
     pub fn delay(&self, a: RegionId, b: RegionId) -> Duration {
         Duration::from_secs_f64(self.delay_ms(a, b) / 1000.0)
     }
 
-    /// Share of datagrams lost between two regions; 0 unless the file says otherwise.
+    /// Returns the configured fraction of datagrams lost between two regions, which defaults to 0.
     #[must_use]
     pub fn loss(&self, a: RegionId, b: RegionId) -> f64 {
         self.link(a, b).map_or(0.0, |link| link.loss)
     }
 
-    /// These regions, nearest to `from` first; equally near ones by number.
+    /// Returns `regions` sorted by their delay from `from`. Ties are broken by ID.
     #[must_use]
     pub fn nearest_first(&self, from: RegionId, regions: &[RegionId]) -> Vec<RegionId> {
         let mut sorted = regions.to_vec();
@@ -55,7 +55,7 @@ impl World {
     }
 }
 
-/// Haversine formula.
+/// Returns the great-circle distance in kilometres, using the haversine formula.
 fn great_circle_km(a: &Region, b: &Region) -> f64 {
     let half = |from: f64, to: f64| ((to - from).to_radians() / 2.0).sin().powi(2);
     let h = half(a.lat, b.lat)

@@ -1,13 +1,14 @@
-//! Nodes by the names that people write: `eu-west/core/1`, which inside is `r1/core/1`.
+//! Converts between human-readable node names such as `eu-west/core/1` and node IDs such as
+//! `r1/core/1`.
 
 use wire::NodeId;
 
 use super::World;
 
-/// Why a text names no node.
+/// An error in parsing a node name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeNameError {
-    /// It does not have the form of a node name.
+    /// The text is not of the form `region/role/name`.
     #[error("\"{0}\" is not of the form region/core/name, region/edge/name or region/worker/name")]
     Form(String),
     /// The region does not exist.
@@ -16,11 +17,11 @@ pub enum NodeNameError {
 }
 
 impl World {
-    /// The node of that name, such as `eu-west/core/1`. Whether the world starts with it does not
-    /// matter.
+    /// Parses a node name such as `eu-west/core/1`. The node need not be one of the world's initial
+    /// nodes.
     ///
     /// # Errors
-    /// When the text has another form, or the world has no such region.
+    /// Fails if the text is malformed or the region is not in the world.
     pub fn node_named(&self, text: &str) -> Result<NodeId, NodeNameError> {
         let form = || NodeNameError::Form(text.to_owned());
         let (name, rest) = text.split_once('/').ok_or_else(form)?;
@@ -31,7 +32,7 @@ impl World {
         format!("r{}/{rest}", region.id.0).parse().map_err(|_| form())
     }
 
-    /// What people call a node.
+    /// Returns the human-readable name of a node, such as `eu-west/core/1`.
     #[must_use]
     pub fn name_of(&self, node: &NodeId) -> String {
         let id = node.to_string();
@@ -45,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_are_named_by_their_region_and_back() {
+    fn node_names_round_trip() {
         let world = World::default_world();
         for node in world.nodes() {
             assert_eq!(world.node_named(&world.name_of(&node)), Ok(node));
@@ -58,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn what_names_no_node_is_told_why() {
+    fn invalid_node_names_are_rejected_with_a_reason() {
         let world = World::default_world();
         let why = |text: &str| world.node_named(text).unwrap_err().to_string();
         assert!(why("atlantis/core/1").contains("it has: "), "{}", why("atlantis/core/1"));

@@ -1,46 +1,50 @@
-//! The identity providers of a tenant: who signs its users' tokens, and what these must say.
+//! A tenant's identity providers, which sign its users' tokens, and the claims that these tokens
+//! must have.
 
 use std::collections::BTreeMap;
 
-/// Claims, each with the values of which a token must have one. A name that starts with `/` is a
-/// JSON pointer (RFC 6901).
+/// Required claims, each with its allowed values. A name that starts with `/` is a JSON pointer
+/// (RFC 6901).
 pub type ClaimValues = BTreeMap<String, Vec<String>>;
 
-/// Who signs tokens.
+/// An issuer of user tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdentityProvider {
-    /// The `iss` of its tokens.
+    /// The `iss` claim of its tokens.
     pub issuer: String,
-    /// Its public keys; none: edges fetch them by OpenID Connect Discovery.
+    /// The provider's public keys. If `None`, edges fetch them with OpenID Connect Discovery.
     pub jwks: Option<Jwks>,
-    /// By these claims a token is meant for Hearth: `aud`, the client, or both.
+    /// The claims that identify a token as intended for Hearth: `aud`, the client, or both.
     pub recipient: ClaimValues,
-    /// By these claims a token belongs to this tenant.
+    /// The claims that identify a token as belonging to this tenant.
     pub require: ClaimValues,
-    /// The claim that names the user.
+    /// The claim that holds the user's name.
     pub user_claim: String,
-    /// Stands before that name in the user's id.
+    /// Prefix that is added to that name to form the user ID.
     pub user_prefix: String,
-    /// How a page signs users in there; none: pages are not told of this provider.
+    /// The OAuth client that web pages sign in with. If `None`, the provider is not advertised to
+    /// them.
     pub client: Option<PublicClient>,
 }
 
-/// An OAuth client without a secret (RFC 6749, section 2.1). Anybody may know all of it.
+/// An OAuth client without a secret (RFC 6749, section 2.1). All of its fields are public
+/// information.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublicClient {
-    /// What the sign-in button says.
+    /// Label of the sign-in button.
     pub name: String,
     pub client_id: String,
     pub scopes: Vec<String>,
-    /// Without it many providers make no token for Hearth's audience (RFC 8707).
+    /// Resource indicator (RFC 8707). Many providers need it to issue a token for Hearth's
+    /// audience.
     pub resource: Option<String>,
 }
 
-/// A set of public keys (RFC 7517).
+/// A JSON Web Key Set of public keys (RFC 7517).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Jwks {
-    /// In a file, relative to the world file.
+    /// Path of the key set, relative to the world file.
     File(std::path::PathBuf),
-    /// Its JSON, in the world file itself.
+    /// The key set's JSON, embedded in the world file.
     Inline(String),
 }

@@ -1,29 +1,30 @@
-//! What of a tenant homes and edges decide by, and tenants that come while a node runs.
+//! The tenant settings that cores and edges act on, and reloading of tenants at runtime.
 //!
-//! Tenants are the one part of a world that may change under running nodes. Where a known tenant's
-//! data lives may not: ids that are derived from users' names depend on it.
+//! Tenants are the only part of a world that can change while nodes run. The zone and durability of
+//! an existing tenant cannot change, because the IDs derived from user names depend on them.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use wire::{Durability, RegionId, TenantId, ZoneId};
 
 use super::{PublicClient, Tenant, World};
 
-/// Where a tenant's data lives, and what its home must know of it.
+/// A tenant's data placement, and the settings that its shard owners need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tenancy {
-    /// Where it may rest.
+    /// The zone that stores the tenant's data.
     pub zone: ZoneId,
-    /// The durability of its conversations unless one asks for another.
+    /// Default durability class of the tenant's conversations.
     pub durability: Durability,
-    /// Where its groups are born; none: in the region of their creator.
+    /// Home region of new groups. If `None`, a group's home is its creator's region.
     pub home: Option<RegionId>,
     /// See [`Tenant::known_members_only`].
     pub known_members_only: bool,
-    /// How long authors may edit a message, seconds; none: for ever.
+    /// Seconds during which an author can edit a message, or `None` for no limit.
     pub edit_window_s: Option<u32>,
-    /// Whether its users may look for each other by name.
+    /// Whether users can search for each other by name.
     pub directory: bool,
 }
 
@@ -35,24 +36,26 @@ impl Tenancy {
     }
 }
 
-/// A change of tenants that running nodes cannot take. Nothing has changed then.
+/// The error for a reload that would change an existing tenant's zone or durability. No change was
+/// applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the zone and the durability of the tenant {0} hold for ever: its users' conversations are found by them; write them as they were"
+    "the zone and durability of tenant {0} cannot change, because its conversation IDs \
+     depend on them; restore the previous values"
 )]
 pub struct TenantMoved(pub TenantId);
 
-/// The tenants of a later reading of the world file; none: those that the world began with.
+/// The tenants from the latest reload of the world file, or `None` if it has not been reloaded.
 #[derive(Debug, Default)]
 pub(crate) struct ReloadedTenants(RwLock<Option<Arc<HashMap<TenantId, Tenant>>>>);
 
 impl ReloadedTenants {
     fn now(&self) -> Option<Arc<HashMap<TenantId, Tenant>>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.read().clone()
     }
 }
 
-/// A copy has a life of its own.
+/// A clone is independent: later reloads of the original do not affect it.
 impl Clone for ReloadedTenants {
     fn clone(&self) -> Self {
         Self(RwLock::new(self.now()))
@@ -66,7 +69,7 @@ impl PartialEq for ReloadedTenants {
 }
 
 impl World {
-    /// Where the data of a tenant lives; none: the world does not know it.
+    /// Returns a tenant's current settings, or `None` if the tenant is unknown.
     #[must_use]
     pub fn tenancy(&self, tenant: &TenantId) -> Option<Tenancy> {
         match self.reloaded.now() {
@@ -75,14 +78,15 @@ impl World {
         }
     }
 
-    /// The tenants of the last reading of the world file, in no order.
+    /// Returns the tenants from the latest load of the world file, in no particular order.
     #[must_use]
     pub fn current_tenants(&self) -> Vec<Tenant> {
         let reread = self.reloaded.now();
         reread.map_or_else(|| self.tenants.clone(), |reread| reread.values().cloned().collect())
     }
 
-    /// The issuers at which pages sign users in, sorted by name.
+    /// Returns the issuers that web pages can sign in with, each with its client, sorted by the
+    /// client's name.
     #[must_use]
     pub fn sign_ins(&self) -> Vec<(String, PublicClient)> {
         let tenants = self.current_tenants();
@@ -93,16 +97,16 @@ impl World {
         sign_ins
     }
 
-    /// Makes it as it was when it was read first.
+    /// Discards reloaded tenants and reverts to those that were first loaded.
     pub fn forget_tenants(&mut self) {
         self.reloaded = ReloadedTenants::default();
     }
 
-    /// Takes the tenants of a later reading of the world file, for all who share this world.
-    /// Whoever asks for a tenant that is gone hears that there is none.
+    /// Replaces the tenants with those of the reloaded world `later`, for everything that shares
+    /// this world. Lookups of a removed tenant then return `None`.
     ///
     /// # Errors
-    /// When a known tenant would live elsewhere.
+    /// Fails if an existing tenant's zone or durability would change.
     pub fn take_tenants(&self, later: &Self) -> Result<(), TenantMoved> {
         let moved = later.tenants.iter().find(|tenant| {
             self.tenancy(&tenant.id).is_some_and(|known| {
@@ -114,7 +118,7 @@ impl World {
         }
         let tenants = later.tenants.iter();
         let reread = tenants.map(|tenant| (tenant.id.clone(), tenant.clone())).collect();
-        *self.reloaded.0.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(reread));
+        *self.reloaded.0.write() = Some(Arc::new(reread));
         Ok(())
     }
 }
@@ -124,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_are_told_of_an_issuer_once_it_has_a_client() {
+    fn an_issuer_is_advertised_only_if_it_has_a_client() {
         let with = |fields: &str| {
             let tenant = format!("[[tenant]]\n{fields}\n");
             World::parse(&include_str!("../../worlds/three-regions.toml").replacen(
@@ -150,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn tenants_come_and_go_while_a_world_is_in_use_but_do_not_move() {
+    fn tenants_can_be_added_and_removed_at_runtime_but_not_moved() {
         let world = World::default_world();
         let [demo, new] = ["demo", "new"].map(|name| TenantId::new(name).unwrap());
         assert_eq!(world.tenancy(&demo).unwrap().zone, ZoneId(1));

@@ -13,7 +13,7 @@ fn user(name: impl AsRef<str>) -> UserId {
 }
 
 #[test]
-fn every_shipped_world_is_good_and_starts_with_the_tenant_demo() {
+fn every_built_in_world_is_valid_and_has_demo_as_its_first_tenant() {
     for (name, _) in SHIPPED {
         let world = World::shipped(name).unwrap();
         assert_eq!(world.name, name);
@@ -23,7 +23,7 @@ fn every_shipped_world_is_good_and_starts_with_the_tenant_demo() {
 }
 
 #[test]
-fn the_default_world_is_what_the_protocol_promises() {
+fn the_default_world_matches_the_protocol_specification() {
     let world = World::default_world();
     let demo = world.tenant(&tenant("demo")).unwrap();
     assert_eq!(demo.durability, Durability::MultiRegion);
@@ -38,14 +38,14 @@ fn the_default_world_is_what_the_protocol_promises() {
 }
 
 #[test]
-fn six_regions_are_two_zones_with_nothing_in_common() {
+fn the_six_region_world_has_two_disjoint_zones() {
     let world = World::shipped("six-regions").unwrap();
     assert!(world.zones[0].regions.iter().all(|region| !world.zones[1].regions.contains(region)));
     assert!(world.zones.iter().all(|zone| zone.offers(Durability::MultiRegion)));
 }
 
 #[test]
-fn shards_are_those_of_the_classes_that_the_zone_offers() {
+fn shards_exist_only_for_durability_classes_that_the_zone_offers() {
     let world = World::default_world();
     // global: 3 homes x 2 classes x 4; eu: 1 home x 1 class x 4.
     assert_eq!(world.all_shards().len(), 28);
@@ -63,7 +63,7 @@ fn shards_are_those_of_the_classes_that_the_zone_offers() {
 }
 
 #[test]
-fn an_edge_outside_a_zone_carries_its_frames_or_names_those_inside() {
+fn an_edge_outside_a_zone_relays_its_traffic_or_redirects() {
     let world = World::default_world();
     let [global, eu] = ["global", "eu"].map(|name| world.zone_by_name(name).unwrap().id);
     let [eu_west, us_east] =
@@ -83,7 +83,7 @@ fn an_edge_outside_a_zone_carries_its_frames_or_names_those_inside() {
 }
 
 #[test]
-fn a_delay_is_what_the_file_says_or_what_the_coordinates_give() {
+fn a_delay_is_configured_or_estimated_from_coordinates() {
     let world = World::default_world();
     let [eu, us, ap] = [1, 2, 3].map(RegionId);
     assert_eq!(world.delay(eu, us).as_millis(), 34);
@@ -91,7 +91,7 @@ fn a_delay_is_what_the_file_says_or_what_the_coordinates_give() {
     assert_eq!(world.delay(eu, eu).as_millis(), 0);
     let mut without_links = world.clone();
     without_links.links.clear();
-    // Within a quarter of what was measured.
+    // The estimate is within 25% of the measured delay.
     for (a, b) in [(eu, us), (eu, ap), (us, ap)] {
         let (given, computed) =
             (world.delay(a, b).as_secs_f64(), without_links.delay(a, b).as_secs_f64());
@@ -103,7 +103,7 @@ fn a_delay_is_what_the_file_says_or_what_the_coordinates_give() {
 }
 
 #[test]
-fn a_direct_conversation_is_the_same_for_both() {
+fn both_users_get_the_same_direct_conversation() {
     let world = World::default_world();
     let (demo, ann, ben) = (tenant("demo"), user("ann"), user("ben"));
     let id = world.direct_id(&demo, &ann, &ben).unwrap();
@@ -115,7 +115,7 @@ fn a_direct_conversation_is_the_same_for_both() {
 }
 
 #[test]
-fn users_are_spread_over_regions_and_shards_alike() {
+fn users_are_spread_evenly_over_regions_and_shards() {
     let world = World::default_world();
     let mut users: BTreeMap<ShardId, u32> = BTreeMap::new();
     for n in 0..12_000 {
@@ -126,7 +126,7 @@ fn users_are_spread_over_regions_and_shards_alike() {
     assert!(users.values().all(|count| (850..1150).contains(count)), "{users:?}");
 }
 
-/// Pinned: these ids stand in people's stores.
+/// The results are pinned, because existing deployments have stored these IDs.
 #[test]
 fn derived_ids_never_change() {
     let world = World::default_world();
@@ -137,7 +137,7 @@ fn derived_ids_never_change() {
 }
 
 #[test]
-fn a_zone_that_grows_keeps_its_derived_ids_when_it_names_its_founders() {
+fn a_grown_zone_keeps_its_derived_ids_if_founding_regions_are_set() {
     let text = include_str!("../../worlds/three-regions.toml");
     let grown = text
         .replace(
@@ -164,7 +164,7 @@ fn a_zone_that_grows_keeps_its_derived_ids_when_it_names_its_founders() {
 }
 
 #[test]
-fn a_group_is_born_only_where_its_tenant_may_rest_and_only_as_durable_as_its_zone_can() {
+fn a_new_group_needs_a_home_and_durability_that_its_zone_offers() {
     let world = World::default_world();
     let (demo, demo_eu) = (tenant("demo"), tenant("demo-eu"));
     let [eu, us] = [1, 2].map(RegionId);

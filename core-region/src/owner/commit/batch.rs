@@ -1,5 +1,5 @@
-//! Everything decided and not acknowledged: the frame being filled, full ones, those on their way
-//! to the log; and with each the replies that leave when it is committed.
+//! Holds all changes that are decided but not acknowledged: the open frame, the full frames, and
+//! the frames being appended to the log. Each frame carries the replies to send when it commits.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use wire::{ConversationKind, Epoch, Slot};
 
 use crate::outbox::{Outbox, Outcome};
 
-/// The share of a frame that changes of user streams may have.
+/// Maximum bytes per frame for changes to user streams.
 const NOTE_BYTES_MAX: usize = LOG_FRAME_BYTES / 4;
 
-/// An answer that may leave when its slot is committed.
+/// A reply that is held back until its slot is committed.
 pub(crate) struct PendingReply {
     pub(crate) to: Arc<Outbox>,
     pub(crate) rid: u64,
@@ -30,48 +30,50 @@ impl PendingReply {
     }
 }
 
-/// What leaves when a slot is committed.
+/// The output to send when a slot is committed.
 #[derive(Default)]
 pub(crate) struct OnCommit {
-    /// In the order in which it was decided.
+    /// The replies, in decision order.
     pub(crate) replies: Vec<PendingReply>,
-    /// The conversation right after a change, for those that need it, by index in the frame,
-    /// ascending.
+    /// For changes that need it, the state of the conversation right after the change. Sorted by
+    /// the change's index in the frame.
     pub(crate) views: Vec<(usize, Box<View>)>,
 }
 
-/// A frame that is still open.
+/// A frame that has not been sent to the log yet.
 #[derive(Default)]
 struct Open {
     changes: Vec<Recorded>,
     bytes: usize,
-    /// Those of user streams.
+    /// The bytes used by changes to user streams.
     note_bytes: usize,
     on_commit: OnCommit,
 }
 
-/// A frame on its way to the log.
+/// A frame that is being appended to the log.
 pub(crate) struct InFlight {
     pub(crate) frame: Arc<LogFrame>,
     pub(crate) on_commit: OnCommit,
     pub(crate) launched: Instant,
 }
 
-/// Everything decided and not acknowledged, in slot order: in flight, full, open.
+/// All decided but unacknowledged changes, in slot order: in-flight frames, full frames, then the
+/// open frame.
 pub(crate) struct Pending {
     epoch: Epoch,
-    /// Slot of the first one in flight, or the next to launch.
+    /// The slot of the first in-flight frame or, if there is none, of the next frame to launch.
     first: Slot,
     in_flight: VecDeque<InFlight>,
     full: VecDeque<Open>,
     open: Open,
-    /// Changes in all of them.
+    /// The total number of changes in all frames.
     changes: usize,
     last_ts_ms: u64,
 }
 
 impl Pending {
-    /// Nothing pending at the start of a term, after a frame with this time.
+    /// Creates the empty state for the start of a term. `last_ts_ms` is the timestamp of the
+    /// previous frame.
     pub(crate) fn new(epoch: Epoch, start: Slot, last_ts_ms: u64) -> Self {
         Self {
             epoch,
@@ -84,49 +86,49 @@ impl Pending {
         }
     }
 
-    /// The slot of the frame that is being filled.
+    /// Returns the slot of the open frame.
     pub(crate) fn slot(&self) -> Slot {
         Slot(self.first.0 + (self.in_flight.len() + self.full.len()) as u64)
     }
 
-    /// The slot of the next frame that is launched.
+    /// Returns the slot of the next frame to launch.
     pub(crate) fn next_launch(&self) -> Slot {
         Slot(self.first.0 + self.in_flight.len() as u64)
     }
 
-    /// Everything before it is committed.
+    /// Returns the slot before which everything is committed.
     pub(crate) fn committed(&self) -> Slot {
         self.first
     }
 
-    /// Changes that are decided and not acknowledged.
+    /// Returns the number of decided but unacknowledged changes.
     pub(crate) fn changes(&self) -> usize {
         self.changes
     }
 
-    /// Whether a full frame waits to be launched: then no more should be decided.
+    /// Returns whether a full frame is waiting to be launched, in which case no more commands
+    /// should be decided.
     pub(crate) fn is_backed_up(&self) -> bool {
         !self.full.is_empty()
     }
 
-    /// Whether the open frame takes more changes of user streams. They have a share of each frame,
-    /// so that many of them do not hold up a message.
+    /// Returns whether the open frame accepts more changes to user streams. These are limited to a
+    /// share of each frame, so that a burst of them does not delay messages.
     pub(crate) fn has_room_for_notes(&self) -> bool {
         !self.is_backed_up() && self.open.note_bytes < NOTE_BYTES_MAX
     }
 
-    /// Bytes of the frame that would be launched next; 0 when there is none.
+    /// Returns the size in bytes of the next frame to launch, or 0 if there is none.
     pub(crate) fn next_bytes(&self) -> usize {
         self.full.front().map_or(self.open.bytes, |full| full.bytes)
     }
 
-    /// Whether nothing is decided that is not acknowledged.
+    /// Returns whether all decided changes are acknowledged.
     pub(crate) fn is_empty(&self) -> bool {
         self.in_flight.is_empty() && self.full.is_empty() && self.open.changes.is_empty()
     }
 
-    /// Makes room for these changes, which belong into one frame, and returns the slot that they
-    /// get.
+    /// Reserves space for changes that must share a frame, and returns the slot of that frame.
     pub(crate) fn make_room(&mut self, changes: &[Recorded]) -> Slot {
         let bytes: usize = changes.iter().map(change_bytes).sum();
         if !self.open.changes.is_empty()
@@ -141,7 +143,8 @@ impl Pending {
         self.slot()
     }
 
-    /// Puts a change into the open frame. With `view`, the conversation right after it.
+    /// Adds a change to the open frame. `view` is the state of the conversation right after the
+    /// change.
     pub(crate) fn push(&mut self, change: Recorded, view: Option<Box<View>>) {
         if let Some(view) = view {
             self.open.on_commit.views.push((self.open.changes.len(), view));
@@ -150,7 +153,8 @@ impl Pending {
         self.changes += 1;
     }
 
-    /// Sends a reply once `after` is committed, which may be now. None: it waits for nothing.
+    /// Sends a reply once the slot `after` is committed. Sends it immediately if that slot is
+    /// already committed or `after` is `None`.
     pub(crate) fn reply_after(&mut self, after: Option<Slot>, reply: PendingReply) {
         let Some(ahead) = after.and_then(|after| after.0.checked_sub(self.first.0)) else {
             return reply.send();
@@ -166,9 +170,9 @@ impl Pending {
         on_commit.replies.push(reply);
     }
 
-    /// Answers everybody who waits with this, and lets what was decided go on: who asks again meets
-    /// it, committed or not.
-    pub(crate) fn give_up_waiting(&mut self, refusal: &Refusal) {
+    /// Fails all pending replies with `refusal`. The decided changes stay pending, so a retry finds
+    /// them whether or not they have been committed.
+    pub(crate) fn fail_pending_replies(&mut self, refusal: &Refusal) {
         let flying = self.in_flight.iter_mut().map(|flying| &mut flying.on_commit);
         let full = self.full.iter_mut().map(|full| &mut full.on_commit);
         for on_commit in flying.chain(full).chain([&mut self.open.on_commit]) {
@@ -178,8 +182,9 @@ impl Pending {
         }
     }
 
-    /// Closes the next frame, if there is one, and returns it, to be appended at once. `receipts`
-    /// chooses those that go with these changes; with some there is always a frame.
+    /// Closes and returns the next frame, if any, which the caller must append immediately.
+    /// `receipts` selects the receipts to include with the frame's changes. If it returns any, a
+    /// frame is produced even without changes.
     pub(crate) fn launch(
         &mut self,
         now_ms: u64,
@@ -208,7 +213,7 @@ impl Pending {
         Some(frame)
     }
 
-    /// Takes out the first frame in flight, which is committed.
+    /// Removes the first in-flight frame after it has been committed.
     pub(crate) fn commit(&mut self) -> Option<InFlight> {
         let committed = self.in_flight.pop_front()?;
         self.first = self.first.next();
@@ -254,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_is_closed_when_it_is_full_and_the_next_slot_opened() {
+    fn a_full_frame_is_closed_and_the_next_slot_is_opened() {
         let mut pending = Pending::new(Epoch(1), Slot(7), 0);
         let slots: Vec<Slot> = (1..=9).map(|ver| put(&mut pending, change(ver, 16_000))).collect();
         assert_eq!(slots[..3], [Slot(7), Slot(7), Slot(7)]);
@@ -269,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_user_streams_have_a_share_of_a_frame() {
+    fn user_stream_changes_are_limited_to_a_share_of_a_frame() {
         let mut pending = Pending::new(Epoch(1), Slot(0), 0);
         let mut notes = 0;
         while pending.has_room_for_notes() {
@@ -284,13 +289,13 @@ mod tests {
         assert_eq!(
             launch(&mut pending, 1).unwrap().changes.len(),
             notes + 1,
-            "a message goes with them"
+            "a message still fits in the same frame"
         );
         assert!(pending.has_room_for_notes());
     }
 
     #[test]
-    fn an_answer_leaves_with_its_slot_and_not_before() {
+    fn a_reply_is_sent_only_when_its_slot_is_committed() {
         let outbox = Arc::new(Outbox::new("r1/edge/1".parse().unwrap(), 9, 9));
         let reply = |rid| PendingReply { to: outbox.clone(), rid, outcome: Ok(Answer::Noted) };
         let mut pending = Pending::new(Epoch(1), Slot(0), 0);
@@ -308,12 +313,12 @@ mod tests {
             [1, 3]
         );
         pending.reply_after(Some(first), reply(5));
-        assert_eq!(outbox.waiting(), 2, "its slot is committed already");
+        assert_eq!(outbox.waiting(), 2, "a reply for a committed slot is sent immediately");
         assert_eq!((pending.committed(), pending.changes()), (Slot(1), 1));
     }
 
     #[test]
-    fn everybody_who_waits_can_be_answered_while_what_was_decided_goes_on() {
+    fn failing_pending_replies_keeps_the_decided_changes() {
         let outbox = Arc::new(Outbox::new("r1/edge/1".parse().unwrap(), 9, 9));
         let reply = |rid| PendingReply { to: outbox.clone(), rid, outcome: Ok(Answer::Noted) };
         let mut pending = Pending::new(Epoch(1), Slot(0), 0);
@@ -322,14 +327,17 @@ mod tests {
         launch(&mut pending, 1);
         let second = put(&mut pending, change(2, 10));
         pending.reply_after(Some(second), reply(2));
-        pending.give_up_waiting(&Refusal::new(wire::ErrorCode::HomeUnavailable, "full"));
+        pending.fail_pending_replies(&Refusal::new(wire::ErrorCode::HomeUnavailable, "full"));
         assert_eq!(outbox.waiting(), 2);
-        assert!(pending.commit().unwrap().on_commit.replies.is_empty(), "nobody is answered twice");
+        assert!(
+            pending.commit().unwrap().on_commit.replies.is_empty(),
+            "no request gets two replies"
+        );
         assert_eq!((pending.committed(), pending.changes()), (Slot(1), 1));
     }
 
     #[test]
-    fn time_in_the_log_does_not_step_back() {
+    fn frame_timestamps_never_decrease() {
         let mut pending = Pending::new(Epoch(1), Slot(0), 45);
         put(&mut pending, change(1, 10));
         assert_eq!(launch(&mut pending, 40).unwrap().ts_ms, 45);
@@ -340,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn receipts_go_with_the_next_frame_and_without_changes_they_are_one() {
+    fn receipts_join_the_next_frame_or_form_a_frame_of_their_own() {
         let mut pending = Pending::new(Epoch(1), Slot(3), 0);
         let (conversation, user) = (change(1, 1).conversation, UserId::new("ann").unwrap());
         let receipt =

@@ -1,5 +1,5 @@
-//! Frames that are committed: handed to those that follow the log and to the projector, and counted
-//! until they are projected.
+//! Passes committed frames to the log's readers and to the projector, and tracks them until they
+//! are projected.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ pub(in crate::owner) struct Committed {
     projector: Projector,
     publisher: Publisher,
     projected: watch::Receiver<Slot>,
-    /// In slot order.
+    /// The frames that are not projected yet, in slot order.
     unprojected: VecDeque<Arc<LogFrame>>,
     changes_unprojected: usize,
 }
@@ -28,29 +28,31 @@ impl Committed {
         Self { projector, publisher, projected, unprojected, changes_unprojected: 0 }
     }
 
-    /// Takes the next committed frame.
+    /// Publishes the next committed frame and queues it for projection.
     pub(in crate::owner) fn take(&mut self, frame: Arc<LogFrame>) {
         self.changes_unprojected += frame.weight();
         self.unprojected.push_back(frame.clone());
-        // Before the projector moves the committed mark: see `LogTail::next`.
+        // Publish before the projector advances the committed mark. See `LogTail::next`.
         self.publisher.publish(&frame);
         self.projector.take(frame);
     }
 
-    /// Changes that are committed and not projected, as far as was looked.
+    /// Returns the number of committed but unprojected changes, as of the last call to
+    /// [`Self::take_projected`].
     pub(in crate::owner) fn changes_unprojected(&self) -> usize {
         self.changes_unprojected
     }
 
-    /// Resolves when more is projected. Cancel safe.
+    /// Resolves when the projection advances. Cancel safe.
     pub(in crate::owner) async fn projected(&mut self) {
-        // Closed only with the core.
+        // The channel closes only when the core stops.
         if self.projected.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
     }
 
-    /// The slot before which everything is projected, and the frames that came to be so.
+    /// Returns the slot before which everything is projected, and the frames projected since the
+    /// last call.
     pub(in crate::owner) fn take_projected(&mut self) -> (Slot, Vec<Arc<LogFrame>>) {
         let projected = *self.projected.borrow_and_update();
         let count = self.unprojected.partition_point(|frame| frame.slot < projected);
@@ -60,8 +62,8 @@ impl Committed {
         (projected, frames)
     }
 
-    /// Waits until all of it is projected and the checkpoint says so. The followers of the log are
-    /// told that the term is over after that.
+    /// Waits until all frames are projected and the checkpoint is written, then signals the end of
+    /// the term to the log's readers.
     pub(in crate::owner) async fn finish(self) {
         let Self { projector, publisher, .. } = self;
         projector.finish().await;

@@ -1,5 +1,5 @@
-//! Drives [`Owner`]: writes its rows, reads the fence and the clock when it asks, and tells it the
-//! outcomes. Decides only the pace at which frames are launched.
+//! Drives the [`Owner`] state machine: appends its rows, reads the fence and the clock on request,
+//! and reports the results back. The only policy here is the pacing of frames.
 
 use std::ops::Range;
 use std::pin::Pin;
@@ -19,31 +19,33 @@ use wire::{Epoch, ErrorCode, ShardId, Slot};
 use crate::clock;
 use crate::lease_renewal::TimedLease;
 
-/// Pause before an append or a fence read with unknown outcome is repeated; it doubles each time.
+/// Initial backoff before retrying an append or a fence read whose outcome is unknown. It doubles
+/// on each retry.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
-/// Doublings of [`RETRY_BACKOFF`].
+/// Maximum number of times that [`RETRY_BACKOFF`] is doubled.
 const DOUBLINGS: u32 = 4;
-/// Frames in flight that the pace aims at when commits are fast.
+/// Target number of frames in flight when commits are fast.
 const PACE: f64 = 4.0;
-/// The longest that a frame waits for its pace when commits are slow.
+/// Maximum pacing delay of a frame when commits are slow.
 const GAP_MAX: Duration = Duration::from_millis(10);
-/// Weight of the newest commit in the running mean of what a commit takes.
+/// Weight of the newest sample in the moving average of the commit latency.
 const NEWEST: f64 = 0.2;
 
-/// When to try again while the store takes nothing: it looks once a second whether it can.
+/// Retry delay suggested to clients while the store rejects writes. The store checks once per
+/// second whether it can accept writes again.
 const REFUSED_RETRY_MS: u64 = 2_000;
 
-/// The outcome of writing one row.
-pub(in crate::owner) struct AppendAnswer {
+/// The result of appending one row.
+pub(in crate::owner) struct AppendResult {
     slot: Slot,
-    /// How often the row was written before.
+    /// The number of previous attempts to append the row.
     repeated: u32,
     outcome: Result<(), StoreError>,
 }
 
-/// The outcome of reading the fence.
-pub(in crate::owner) struct FenceAnswer {
-    /// None: read when nothing was to be acknowledged, to learn of a successor.
+/// The result of reading the fence.
+pub(in crate::owner) struct FenceResult {
+    /// `None` for an idle read, whose only purpose is to detect a successor.
     ticket: Option<FenceRead>,
     fence: Result<Epoch, StoreError>,
 }
@@ -53,12 +55,12 @@ pub(in crate::owner) struct FenceAnswer {
 pub(in crate::owner) enum Launch {
     Now,
     At(Instant),
-    /// When one in flight is committed.
+    /// After an in-flight frame has been committed.
     AfterCommit,
 }
 
-impl AppendAnswer {
-    /// Whether the row may have to be written again.
+impl AppendResult {
+    /// Returns whether the append failed and may have to be retried.
     pub(in crate::owner) fn has_failed(&self) -> bool {
         self.outcome.is_err()
     }
@@ -66,27 +68,27 @@ impl AppendAnswer {
 
 type Operation<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// The commits of one term, in slot order.
+/// Commits the frames of one term in slot order.
 pub(in crate::owner) struct Pipeline {
     owner: Owner,
     store: Arc<dyn Store>,
     shard: ShardId,
-    /// Of this process in the shard's zone; none where no timed lease is kept.
+    /// The timed lease of this process in the shard's zone, or `None` if the term does not use one.
     pub(in crate::owner) held: Option<watch::Receiver<TimedLease>>,
     in_flight_max: usize,
-    /// Rows being written.
-    pub(in crate::owner) appends: FuturesUnordered<Operation<AppendAnswer>>,
-    /// Reads of the fence under way.
-    pub(in crate::owner) fence_reads: FuturesUnordered<Operation<FenceAnswer>>,
+    /// Appends in progress.
+    pub(in crate::owner) appends: FuturesUnordered<Operation<AppendResult>>,
+    /// Fence reads in progress.
+    pub(in crate::owner) fence_reads: FuturesUnordered<Operation<FenceResult>>,
     launched: Option<Instant>,
-    /// Reads of the fence that failed since the last one that did not.
+    /// The number of consecutive failed fence reads.
     fence_failures: u32,
-    /// Running mean of what a commit takes, seconds.
+    /// Moving average of the commit latency, in seconds.
     commit_seconds: f64,
-    figures: Figures,
+    metrics: PipelineMetrics,
 }
 
-struct Figures {
+struct PipelineMetrics {
     commits: metrics::Counter,
     changes: metrics::Histogram,
     seconds: metrics::Histogram,
@@ -114,7 +116,7 @@ impl Pipeline {
             launched: None,
             fence_failures: 0,
             commit_seconds: 0.0,
-            figures: Figures {
+            metrics: PipelineMetrics {
                 commits: metrics::counter!("hearth_commits_total"),
                 changes: metrics::histogram!("hearth_commit_changes"),
                 seconds: metrics::histogram!("hearth_commit_seconds"),
@@ -124,9 +126,10 @@ impl Pipeline {
         }
     }
 
-    /// When one more frame may be launched. The first may at once; more only evenly spread over the
-    /// time of a commit, or when a full one waits (`eager`). Near replicas want few large frames;
-    /// with far ones nobody should wait long for the next.
+    /// Returns when the next frame may be launched. With nothing in flight, or with `eager` (a full
+    /// frame is waiting), that is immediately. Otherwise launches are spread evenly over the commit
+    /// latency. This yields few large frames with nearby replicas, and a short wait for the next
+    /// frame with distant ones.
     pub(in crate::owner) fn may_launch(&self, eager: bool) -> Launch {
         let in_flight = self.owner.in_flight();
         if in_flight >= self.in_flight_max {
@@ -140,13 +143,13 @@ impl Pipeline {
         if Instant::now() >= next { Launch::Now } else { Launch::At(next) }
     }
 
-    /// Starts to write a frame, which must be the next one.
+    /// Starts appending a frame, which must be for the next slot.
     pub(in crate::owner) fn append(&mut self, frame: &LogFrame) -> Result<(), Stopped> {
         let row = self.owner.append(frame.to_bytes())?;
         debug_assert_eq!(row.at, frame.at());
         self.write(row, 0);
         self.launched = Some(Instant::now());
-        self.figures.in_flight.set(self.owner.in_flight() as f64);
+        self.metrics.in_flight.set(self.owner.in_flight() as f64);
         Ok(())
     }
 
@@ -157,19 +160,19 @@ impl Pipeline {
                 tokio::time::sleep(RETRY_BACKOFF * 2u32.pow((repeated - 1).min(DOUBLINGS))).await;
             }
             let outcome = store.append(shard, row.at, row.frame).await;
-            AppendAnswer { slot: row.at.slot, repeated, outcome }
+            AppendResult { slot: row.at.slot, repeated, outcome }
         }));
     }
 
-    /// A row was written, or its outcome is unknown: then it is written again.
-    pub(in crate::owner) fn on_append(&mut self, answer: AppendAnswer) -> Result<(), Stopped> {
+    /// Handles the result of an append, and retries it if the outcome is unknown.
+    pub(in crate::owner) fn on_append(&mut self, answer: AppendResult) -> Result<(), Stopped> {
         let appended = match answer.outcome {
             Ok(()) => Appended::Durable,
             Err(error) => {
                 if answer.repeated == 0 {
                     tracing::warn!(%error, slot = answer.slot.0, "append outcome unknown, retrying");
                 }
-                self.figures.retries.increment(1);
+                self.metrics.retries.increment(1);
                 Appended::Unknown
             }
         };
@@ -180,7 +183,7 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Starts the read that the owner wants now, if any.
+    /// Starts a fence read if the state machine needs one.
     fn read_fence(&mut self) {
         if let Some(ticket) = self.owner.start_fence_read() {
             self.fence_reads.push(fence(
@@ -192,17 +195,18 @@ impl Pipeline {
         }
     }
 
-    /// Reads the fence with nothing to acknowledge, so that an idle owner learns of a successor.
+    /// Reads the fence while nothing is in flight, so that an idle owner detects a successor.
     pub(in crate::owner) fn read_fence_when_idle(&mut self) {
         if self.owner.in_flight() == 0 && self.fence_reads.is_empty() {
             self.fence_reads.push(fence(self.store.clone(), self.shard, None, 0));
         }
     }
 
-    /// The fence was read. Returns the slots that may now be acknowledged, in order.
+    /// Handles the result of a fence read. Returns the slots that may now be acknowledged, in
+    /// order.
     pub(in crate::owner) fn on_fence(
         &mut self,
-        answer: FenceAnswer,
+        answer: FenceResult,
     ) -> Result<Range<u64>, Stopped> {
         let fence = match answer.fence {
             Ok(fence) => {
@@ -211,7 +215,7 @@ impl Pipeline {
             }
             Err(error) => {
                 if self.fence_failures == 0 {
-                    tracing::warn!(%error, "the fence cannot be read, acknowledging nothing until it can");
+                    tracing::warn!(%error, "failed to read the fence, suspending acknowledgements until it is readable");
                 }
                 self.fence_failures += 1;
                 None
@@ -228,15 +232,15 @@ impl Pipeline {
         Ok(acked)
     }
 
-    /// Reads the clock, if the owner asks whether its timed lease holds. Returns the slots that may
-    /// now be acknowledged, in order.
+    /// Reads the clock if the state machine needs to validate its timed lease. Returns the slots
+    /// that may now be acknowledged, in order.
     pub(in crate::owner) fn on_clock(&mut self) -> Result<Range<u64>, Stopped> {
         let held = self.held.as_ref().map_or(TimedLease::default(), |held| *held.borrow());
         let Some(read) = self.owner.start_clock_read() else { return Ok(0..0) };
         self.owner.on_clock(read, clock::now(), held.hold)
     }
 
-    /// The timed lease was renewed, or broken, and the term with it.
+    /// Handles a change of the timed lease. If the lease was revoked, the term stops.
     pub(in crate::owner) fn on_renewed(&mut self) -> Result<(), Stopped> {
         let held =
             self.held.as_mut().map_or(TimedLease::default(), |held| *held.borrow_and_update());
@@ -247,7 +251,8 @@ impl Pipeline {
         self.owner.stopped().map_or(Ok(()), Err)
     }
 
-    /// What who wants a change is answered while the store takes nothing new; none: it does.
+    /// Returns the error for new commands while the store rejects writes, or `None` if it accepts
+    /// them.
     pub(in crate::owner) fn refusal(&self) -> Option<Refusal> {
         let why = self.store.refuses(self.shard)?;
         let mut refusal = Refusal::new(ErrorCode::HomeUnavailable, format!("{why}; try again"));
@@ -255,44 +260,45 @@ impl Pipeline {
         Some(refusal)
     }
 
-    /// Releases the shard, with nothing in flight. Returns the end to be recorded.
+    /// Releases the shard, which requires that no frame is in flight. Returns the end slot to
+    /// record.
     pub(in crate::owner) fn release(&mut self) -> Option<Slot> {
         self.owner.release()
     }
 
-    /// Measures a commit, for the metrics and the pace.
+    /// Records the latency of a commit, for metrics and pacing.
     pub(in crate::owner) fn committed(&mut self, frame: &LogFrame, launched: std::time::Instant) {
         let took = launched.elapsed();
         self.commit_seconds += NEWEST * (took.as_secs_f64() - self.commit_seconds);
-        self.figures.commits.increment(1);
-        self.figures.changes.record(frame.changes.len() as f64);
-        self.figures.seconds.record(took);
-        self.figures.in_flight.set(self.owner.in_flight() as f64);
+        self.metrics.commits.increment(1);
+        self.metrics.changes.record(frame.changes.len() as f64);
+        self.metrics.seconds.record(took);
+        self.metrics.in_flight.set(self.owner.in_flight() as f64);
     }
 }
 
-/// Resolves when the timed lease has changed; never in a term that does not acknowledge by one.
+/// Resolves when the timed lease changes. Never resolves if the term does not use a timed lease.
 /// Cancel safe.
 pub(in crate::owner) async fn renewed(held: &mut Option<watch::Receiver<TimedLease>>) {
     let Some(held) = held else { return std::future::pending().await };
-    // Closed only with the core.
+    // The channel closes only when the core stops.
     if held.changed().await.is_err() {
         std::future::pending::<()>().await;
     }
 }
 
-/// `failures`: of the reads before it; it waits accordingly before it starts.
+/// Reads the fence, after a backoff that depends on the number of preceding `failures`.
 fn fence(
     store: Arc<dyn Store>,
     shard: ShardId,
     ticket: Option<FenceRead>,
     failures: u32,
-) -> Operation<FenceAnswer> {
+) -> Operation<FenceResult> {
     Box::pin(async move {
         if failures > 0 {
             tokio::time::sleep(RETRY_BACKOFF * 2u32.pow((failures - 1).min(DOUBLINGS))).await;
         }
         let fence = store.fence(shard).await;
-        FenceAnswer { ticket, fence }
+        FenceResult { ticket, fence }
     })
 }

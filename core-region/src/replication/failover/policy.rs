@@ -1,8 +1,8 @@
-//! Automatic failover of a lost region, where its zone bounds what may be missing
-//! ([`max_rpo`](topology::world::Zone::max_rpo)). One core watches each region: the first, by name,
-//! of the first live successor. It fails over a region that it has seen alive and no longer does.
-//! If more may be missing than the zone allows, it says so once and leaves it to operators.
-//! Failback is always theirs.
+//! Automatically fails over a lost region if its zone limits the acceptable data loss
+//! ([`max_rpo`](topology::world::Zone::max_rpo)). One core monitors each region: the first core, by
+//! name, of the first live successor region. It fails over a region that it has seen alive and now
+//! considers dead. If the possible loss exceeds the zone's limit, it logs one error and leaves the
+//! decision to operators. Failback is always manual.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,10 +15,10 @@ use wire::{RegionId, ShardId, ZoneId};
 
 use super::{Failover, FailoverError, ShardLossEstimate};
 
-/// A region is away for this long before it counts as lost: gossip flickers.
+/// How long a region must be unreachable before it is considered lost, because gossip can flap.
 const LOSS_GRACE: Duration = Duration::from_secs(2);
 
-/// What one core has seen of the regions it watches.
+/// One core's observations of the regions that it monitors.
 #[derive(Default)]
 pub(super) struct Policy {
     seen: BTreeSet<RegionId>,
@@ -28,12 +28,12 @@ pub(super) struct Policy {
 struct Loss {
     noticed: Instant,
     noticed_ms: u64,
-    /// Decided, or left to operators.
+    /// Whether the region has been failed over or left to operators.
     is_settled: bool,
 }
 
 impl Policy {
-    /// Decides what is due now. `known`: what is failed over already.
+    /// Evaluates the policy. `known` contains the regions that are already failed over.
     pub(super) async fn look(&mut self, failover: &Failover, known: &FailedOver) {
         let world = failover.world.clone();
         for zone in world.zones.iter().filter(|zone| zone.regions.contains(&failover.node.region)) {
@@ -47,7 +47,7 @@ impl Policy {
                 let is_lost = self.seen.contains(&region) && !failover.is_alive(region);
                 if !is_lost
                     || known.contains(&(zone.id, region))
-                    || !looks_after(failover, zone, region)
+                    || !is_monitor_of(failover, zone, region)
                 {
                     self.losses.remove(&(zone.id, region));
                     continue;
@@ -60,7 +60,9 @@ impl Policy {
                 if !loss.is_settled && loss.noticed.elapsed() >= LOSS_GRACE {
                     match decide(failover, zone, region, loss.noticed_ms, max_rpo).await {
                         Ok(()) => loss.is_settled = true,
-                        Err(error) => tracing::debug!(%error, region = region.0, "not decided yet"),
+                        Err(error) => {
+                            tracing::debug!(%error, region = region.0, "failed to evaluate the automatic failover, retrying")
+                        }
                     }
                 }
             }
@@ -68,8 +70,8 @@ impl Policy {
     }
 }
 
-/// Whether this core watches the region.
-fn looks_after(failover: &Failover, zone: &Zone, region: RegionId) -> bool {
+/// Returns whether this core is the one that monitors the region.
+fn is_monitor_of(failover: &Failover, zone: &Zone, region: RegionId) -> bool {
     let live = failover.live();
     let Some(shard) = shards(failover, zone, region).first().copied() else { return false };
     let lost = live.clone().with_failed_over(FailedOver::from([(zone.id, region)]));
@@ -85,7 +87,8 @@ fn shards(failover: &Failover, zone: &Zone, region: RegionId) -> Vec<ShardId> {
     shards.into_iter().filter(|shard| shard.zone == zone.id).collect()
 }
 
-/// Fails the region over, or leaves it to operators.
+/// Fails over the region if the possible loss is within `max_rpo`, and otherwise leaves the
+/// decision to operators.
 async fn decide(
     failover: &Failover,
     zone: &Zone,
@@ -109,7 +112,7 @@ async fn decide(
             zone = zone.name,
             ?missing,
             ?max_rpo,
-            "failed over by the zone's max_rpo_s"
+            "failed over automatically, within the zone's max_rpo_s"
         );
     } else {
         tracing::error!(

@@ -1,4 +1,4 @@
-// The frame around every view: navigation, and whether the picture is live.
+// The layout shared by all views: navigation and the connection status.
 
 import { effect, signal } from "@preact/signals";
 import { clock } from "./format.ts";

@@ -1,4 +1,4 @@
-// Numbers and times as the console writes them. Times are UTC, like those in the logs.
+// Formatting of numbers and times. Times are in UTC, as in the logs.
 
 export const NONE = "–";
 type Maybe = number | null | undefined;
@@ -9,7 +9,9 @@ export const count = (value: Maybe) => (value == null ? NONE : grouped.format(va
 export const plural = (n: number, noun: string) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
 export const sum = (values: Maybe[]) => values.reduce<number>((all, n) => all + (n ?? 0), 0);
 
-/** A peer may send a number that is no date. */
+/**
+ * Formats a timestamp as HH:MM:SS. Tolerates invalid dates, because the value may come from a peer.
+ */
 export const clock = (ms: Maybe) => new Date(ms ?? Number.NaN).toJSON()?.slice(11, 19) ?? NONE;
 
 export function duration(ms: Maybe): string {

@@ -1,5 +1,5 @@
-// The SRE console. `mesh/` follows the node that serves the page, `views/` shows that with `parts/`,
-// and `orders/` changes it.
+// The SRE console. `mesh/` tracks the state reported by the node that serves the page, `views/`
+// renders it with the components in `parts/`, and `orders/` sends admin commands.
 
 import { render } from "preact";
 import { App } from "./app.tsx";

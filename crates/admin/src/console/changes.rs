@@ -1,5 +1,5 @@
-//! Events are the differences between two observations of one node. So no other code has to tell
-//! them, and a change that is undone before the next look leaves none.
+//! Derives events from the difference between two observations of one node. No other code has to
+//! emit events, and a change that is reverted before the next observation produces none.
 
 use std::collections::BTreeSet;
 
@@ -8,20 +8,21 @@ use wire::{NodeId, RegionId};
 
 use super::report::{Event, Link, Observation, Shard, State};
 
-/// Two observations of one node.
+/// Two consecutive observations of one node.
 pub(super) struct Changes<'a> {
     pub(super) world: &'a World,
     pub(super) node: &'a NodeId,
     pub(super) before: &'a Observation,
     pub(super) now: &'a Observation,
-    /// The regions in which this node had seen a member before. Only these can return.
+    /// The regions in which this node has previously seen a member. Only these can be reported as
+    /// returned.
     pub(super) met: &'a BTreeSet<RegionId>,
-    /// Whether a term was fenced in between.
+    /// Whether a term was fenced between the two observations.
     pub(super) fenced: bool,
 }
 
 impl Changes<'_> {
-    /// Without their time.
+    /// Returns the events. The caller sets their timestamps.
     pub(super) fn events(&self) -> Vec<Event> {
         let mut events = Vec::new();
         self.members(&mut events);
@@ -45,7 +46,7 @@ impl Changes<'_> {
         for &region in self.met {
             let lives = |seen: &Observation| seen.members.iter().any(|node| node.region == region);
             let (kind, what) = match (lives(self.before), lives(self.now)) {
-                (true, false) => ("region.lost", "is lost: none of its nodes answers"),
+                (true, false) => ("region.lost", "is lost: none of its nodes responds"),
                 (false, true) => ("region.returned", "is back"),
                 (true, true) | (false, false) => continue,
             };
@@ -81,28 +82,32 @@ impl Changes<'_> {
     }
 
     fn shards(&self, events: &mut Vec<Event>) {
-        let mut tell = |kind, term: &Shard, what: &str| {
+        let mut record_event = |kind, term: &Shard, what: &str| {
             let text = format!("{} {what} {}", self.world.name_of(self.node), term.shard);
             let (shard, epoch) = (Some(term.shard.to_string()), Some(term.epoch));
             events.push(Event { shard, epoch, ..self.event(kind, term.shard.home, text) });
         };
         for ended in self.before.served().filter(|term| same_term(self.now, term).is_none()) {
             if self.fenced {
-                tell("shard.fenced", ended, "was fenced out of");
+                record_event("shard.fenced", ended, "was fenced out of");
             } else {
-                tell("shard.handed-over", ended, "has handed over");
+                record_event("shard.handed-over", ended, "has handed over");
             }
         }
         for term in self.now.served() {
             let before = same_term(self.before, term);
             if before.is_none() {
-                tell("shard.claimed", term, "has claimed");
+                record_event("shard.claimed", term, "has claimed");
             }
             let forks_before = before.map_or(0, |before| before.forks);
             if term.forks > forks_before {
-                tell("salvage.pending", term, "waits for the lost region's part of");
+                record_event(
+                    "salvage.pending",
+                    term,
+                    "is waiting to salvage the lost region's changes to",
+                );
             } else if term.forks < forks_before {
-                tell("salvage.done", term, "has salvaged");
+                record_event("salvage.done", term, "has salvaged");
             }
         }
     }
@@ -110,9 +115,9 @@ impl Changes<'_> {
     fn drain(&self) -> Option<Event> {
         let before = Some(self.before.state).filter(|before| *before != self.now.state)?;
         let (kind, what) = match self.now.state {
-            State::Draining | State::Ending => ("drain.started", "gives its work away"),
+            State::Draining | State::Ending => ("drain.started", "started draining"),
             State::Drained => ("drain.done", "is drained"),
-            State::Serving if before.is_leaving() => ("drain.cancelled", "takes work again"),
+            State::Serving if before.is_leaving() => ("drain.cancelled", "stopped draining"),
             State::Serving | State::Starting => return None,
         };
         Some(self.event(

@@ -1,5 +1,5 @@
-//! What a console has heard of all nodes. Each node has its own room here, so none can push out
-//! the events of another.
+//! The reports that a console has collected from all nodes. Each node has its own event buffer, so
+//! one node cannot displace the events of another.
 
 use std::collections::BTreeMap;
 
@@ -16,15 +16,15 @@ use super::ring::Ring;
 pub(super) struct Collector {
     pub(super) nodes: BTreeMap<NodeId, NodeRecord>,
     pub(super) history: History,
-    /// Of a console that is no node.
+    /// The console's own events, if it does not run on a node.
     own_events: Ring<Entry, EVENTS_MAX>,
     last_id: u64,
 }
 
-/// Of one node.
+/// The collected state of one node.
 pub(super) struct NodeRecord {
     pub(super) now: Result<Observation, NoReport>,
-    /// When it last answered.
+    /// Time of the node's last response, in Unix milliseconds.
     pub(super) at_ms: Option<u64>,
     pub(super) cursor: Cursor,
     events: Ring<Entry, EVENTS_MAX>,
@@ -40,9 +40,10 @@ impl Default for NodeRecord {
 /// An event on the timeline.
 #[derive(Clone, Serialize)]
 pub(super) struct Entry {
-    /// Grows in the order in which this console hears of events, so it is a safe cursor.
+    /// Increases in the order in which this console receives events, so it is safe to use as a
+    /// cursor.
     pub(super) id: u64,
-    /// Who says so.
+    /// The node that reported the event.
     node: String,
     #[serde(flatten)]
     event: Event,
@@ -52,11 +53,12 @@ impl Collector {
     pub(super) fn take(&mut self, world: &World, node: &NodeId, mut report: Report, now_ms: u64) {
         report.confine(node, world, now_ms);
         self.history.add(&world.region_name(node.region), &report.samples, now_ms / 1_000);
-        let heard = self.nodes.entry(node.clone()).or_default();
-        (heard.now, heard.at_ms, heard.cursor) = (Ok(report.now), Some(now_ms), report.next);
+        let node_reports = self.nodes.entry(node.clone()).or_default();
+        (node_reports.now, node_reports.at_ms, node_reports.cursor) =
+            (Ok(report.now), Some(now_ms), report.next);
         for event in report.events {
             self.last_id += 1;
-            heard.events.push(Entry { id: self.last_id, node: world.name_of(node), event });
+            node_reports.events.push(Entry { id: self.last_id, node: world.name_of(node), event });
         }
     }
 
@@ -69,25 +71,29 @@ impl Collector {
         self.own_events.push(Entry { id: self.last_id, node, event });
     }
 
-    /// The nodes that answered when they were last asked.
+    /// Returns the nodes that responded to the latest request, with their observations.
     pub(super) fn answering(&self) -> impl Iterator<Item = (&NodeId, &Observation)> {
-        self.nodes.iter().filter_map(|(node, heard)| Some((node, heard.now.as_ref().ok()?)))
+        self.nodes
+            .iter()
+            .filter_map(|(node, node_reports)| Some((node, node_reports.now.as_ref().ok()?)))
     }
 
     pub(super) fn last_id(&self) -> u64 {
         self.last_id
     }
 
-    /// The next events after an id, in the order of ids. Without an id: the newest, by their time.
+    /// Returns up to `limit` events with IDs above `after`, in ID order. Without `after`, returns
+    /// the newest events, in time order.
     pub(super) fn events(&self, after: Option<u64>, limit: usize) -> Vec<Entry> {
-        let rings = self.nodes.values().map(|heard| &heard.events).chain([&self.own_events]);
+        let rings =
+            self.nodes.values().map(|node_reports| &node_reports.events).chain([&self.own_events]);
         let is_new = |entry: &&Entry| Some(entry.id) > after;
         let mut all: Vec<_> =
             rings.flat_map(|ring| ring.iter().rev().take_while(is_new).enumerate()).collect();
         if after.is_some() {
             all.sort_by_key(|(_, entry)| entry.id);
         } else {
-            // The node with the most events loses its oldest first.
+            // Drop the oldest events of the node with the most events first.
             all.sort_by_key(|(newer, _)| *newer);
             all.truncate(EVENTS_MAX);
             all.sort_by_key(|(_, entry)| (entry.event.at_ms, entry.id));
@@ -102,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_of_one_node_leaves_older_events_of_others_on_the_timeline() {
+    fn an_event_flood_from_one_node_keeps_older_events_of_other_nodes() {
         let mut collector = Collector::default();
         collector.note("honest".to_owned(), Event::default());
         let liar = collector.nodes.entry("r1/edge/1".parse().unwrap()).or_default();

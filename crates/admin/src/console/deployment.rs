@@ -1,4 +1,4 @@
-//! All that differs between the console of a real node and that of `hearth up`.
+//! Abstracts over the differences between the console of a deployed node and that of `hearth up`.
 
 use async_trait::async_trait;
 use serde::Serialize;
@@ -8,33 +8,34 @@ use wire::{NodeId, RegionId};
 use super::report::{Cursor, Report};
 use crate::command::{AdminCommand, CommandHandler};
 
-/// The nodes of a mesh, as one console reaches them. Errors are sentences for the operator.
+/// A console's access to the nodes of a mesh. Errors are messages for the operator.
 #[async_trait]
 pub trait Deployment: CommandHandler {
-    /// Every node that should run.
+    /// Returns all nodes that are expected to run.
     fn nodes(&self) -> Vec<NodeId>;
 
-    /// Asks one of them. Must be cancel safe: the console does not wait long.
+    /// Requests a report from a node. Must be cancel safe, because the console applies a short
+    /// timeout.
     async fn report(&self, node: &NodeId, cursor: Cursor) -> Result<Report, NoReport>;
 
-    /// Whether a rehearsal has cut the direct way between two regions.
+    /// Returns whether a simulated fault has cut the direct link between two regions.
     fn is_cut(&self, a: RegionId, b: RegionId) -> bool;
 
-    /// The kinds of orders that it takes.
+    /// Returns the supported kinds of admin commands.
     fn can(&self) -> &'static [&'static str];
 
-    /// Checks an order and changes nothing. Of a failover it returns what would be missing.
+    /// Validates a command without executing it. For a failover, returns the possible data loss.
     async fn dry_run(&self, command: &AdminCommand) -> Result<Option<Value>, String>;
 }
 
-/// Why there is no report of a node.
+/// The reason why a node has no report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NoReport {
-    /// It has not answered in time, or not with a report.
+    /// The node did not respond in time, or its response was not a valid report.
     Silent,
-    /// A rehearsal has killed it.
+    /// The node was killed by a simulated fault.
     Killed,
-    /// It lives, but its program makes no reports.
+    /// The node is alive, but its version does not support reports.
     Older,
 }

@@ -1,19 +1,19 @@
-//! Durations in buckets that are the same on all nodes, so that quantiles of the whole mesh come
-//! from sums and not from averaged quantiles.
+//! A duration histogram with the same buckets on all nodes, so that mesh-wide quantiles can be
+//! computed from summed counts instead of by averaging quantiles.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 
 use serde::{Deserialize, Serialize};
 
-/// Buckets for each doubling. The middle of a bucket is within 9 % of all values in it.
+/// Number of buckets per doubling. The midpoint of a bucket is within 9 % of every value in it.
 const PER_OCTAVE: f64 = 4.0;
-/// The first bucket begins here, and also takes everything shorter.
+/// Lower bound of the first bucket, which also counts all shorter durations.
 const SHORTEST_US: f64 = 100.0;
-/// They reach to 100 s. The last one also takes everything longer.
+/// Number of buckets. They extend to 100 s, and the last one also counts all longer durations.
 const BUCKETS: usize = 80;
 
-/// Takes durations without a lock.
+/// A histogram that records durations without locking.
 pub(super) struct AtomicHistogram {
     counts: [AtomicU32; BUCKETS],
     max_us: AtomicU64,
@@ -33,7 +33,7 @@ impl AtomicHistogram {
         self.max_us.fetch_max(us as u64, Relaxed);
     }
 
-    /// Everything since the last call.
+    /// Returns the recorded durations and resets the histogram.
     pub(super) fn take(&self) -> Histogram {
         let counts = (0..).zip(self.counts.iter().map(|count| count.swap(0, Relaxed)));
         let buckets = counts.filter(|(_, count)| *count > 0).collect();
@@ -41,14 +41,14 @@ impl AtomicHistogram {
     }
 }
 
-/// The buckets that are not empty, in their order, with their counts.
+/// A sparse histogram: the non-empty buckets in ascending order, with their counts.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Histogram {
     buckets: Vec<(u8, u32)>,
     max_us: u64,
 }
 
-/// In milliseconds.
+/// The median and the 99th percentile, in milliseconds.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Quantiles {
     pub(super) p50: f64,
@@ -56,7 +56,8 @@ pub(super) struct Quantiles {
 }
 
 impl Histogram {
-    /// `other` may be a peer's: its order and its numbers are not relied on.
+    /// Merges `other` into this histogram. It may come from a peer, so its bucket order and indices
+    /// are not trusted.
     pub(super) fn add(&mut self, other: &Self) {
         self.max_us = self.max_us.max(other.max_us);
         for &(bucket, count) in other.buckets.iter().filter(|(n, _)| usize::from(*n) < BUCKETS) {
@@ -79,7 +80,7 @@ impl Histogram {
         self.max_us / 1_000
     }
 
-    /// None when nothing was measured.
+    /// Returns `None` if the histogram is empty.
     pub(super) fn quantiles(&self) -> Option<Quantiles> {
         Some(Quantiles { p50: self.percentile_ms(50)?, p99: self.percentile_ms(99)? })
     }
@@ -101,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_over_two_nodes_are_those_of_all_their_values() {
+    fn merged_histograms_give_the_quantiles_of_all_values() {
         let (node, mut sum) = (AtomicHistogram::default(), Histogram::default());
         for range in [901..=1_000, 1..=900] {
             range.for_each(|ms| node.record(f64::from(ms) / 1e3));

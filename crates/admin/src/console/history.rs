@@ -1,4 +1,4 @@
-//! The samples of all nodes, summed by second: `/v1/mesh/history` and `/v1/mesh/latency`.
+//! The samples of all nodes, summed per second. Backs `/v1/mesh/history` and `/v1/mesh/latency`.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use serde::Serialize;
 use super::histogram::{Histogram, Quantiles};
 use super::report::{HISTORY_S, LATENCY_S, LIST_MAX, Sample};
 
-/// The newest seconds are not shown, because not every node has reported them.
+/// Number of most recent seconds that are omitted, because some nodes have not reported them yet.
 const INCOMPLETE_S: u64 = 2;
-/// Samples of a clock that is further ahead are dropped.
+/// Samples that are more than this many seconds in the future are dropped.
 const AHEAD_S_MAX: u64 = 60;
 
-/// The region of an edge, and a home.
+/// An edge's region and a home region.
 type Path = (String, String);
 
 #[derive(Default)]
@@ -27,7 +27,7 @@ struct Durations {
     deliver: Histogram,
 }
 
-/// One second of the whole mesh.
+/// One second of metrics for the whole mesh.
 #[derive(Serialize)]
 pub(super) struct MeshSample {
     at_ms: u64,
@@ -42,19 +42,19 @@ pub(super) struct MeshSample {
     lag: u64,
 }
 
-/// The last minute between the edges of one region and one home.
+/// Latency over the last minute between the edges of one region and one home region.
 #[derive(Serialize)]
 pub(super) struct Latency {
     from: String,
     home: String,
     ack_ms: Option<Quantiles>,
     deliver_ms: Option<Quantiles>,
-    /// Messages acknowledged.
+    /// Number of acknowledged messages.
     n: u64,
 }
 
 impl History {
-    /// Takes samples of a node in the region `from`, and forgets those that are too old.
+    /// Adds the samples of a node in region `from`, and evicts expired samples.
     pub(super) fn add(&mut self, from: &str, samples: &[Sample], now_s: u64) {
         for sample in samples.iter().filter(|sample| sample.at_s <= now_s + AHEAD_S_MAX) {
             add(self.sums.entry(sample.at_s).or_default(), sample);

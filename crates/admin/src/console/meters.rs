@@ -1,14 +1,15 @@
-//! The few metrics that the console shows. A [`MirrorRecorder`] before the Prometheus recorder copies them to
-//! the [`Meters`] of their node, so edges and cores know nothing of the console.
+//! The metrics that the console shows. A [`MirrorRecorder`] wraps the Prometheus recorder and
+//! copies them to the node's [`Meters`], so that edges and cores do not depend on the console.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 
 use metrics::{Counter, CounterFn, Gauge, Histogram, HistogramFn};
 use metrics::{Key, KeyName, Metadata, Recorder, SharedString, Unit};
+use parking_lot::Mutex;
 
 use super::histogram::AtomicHistogram;
 use super::report::Sample;
@@ -17,7 +18,7 @@ thread_local! {
     static OF_THREAD: OnceCell<Arc<Meters>> = const { OnceCell::new() };
 }
 
-/// What one node has counted since its last sample.
+/// The metrics that one node has accumulated since its last sample.
 #[derive(Default)]
 pub struct Meters {
     commit: Arc<AtomicHistogram>,
@@ -29,19 +30,20 @@ pub struct Meters {
 }
 
 impl Meters {
-    /// Those that this thread is attached to, or else those of the process.
+    /// Returns the meters attached to this thread, or else the process-wide meters.
     #[must_use]
     pub fn current() -> Arc<Self> {
         static OF_PROCESS: LazyLock<Arc<Meters>> = LazyLock::new(Arc::default);
         OF_THREAD.with(|own| Arc::clone(own.get().unwrap_or(&OF_PROCESS)))
     }
 
-    /// This thread counts here from now on. Nodes that share a process each attach their threads.
+    /// Directs this thread's metrics to these meters. Nodes that share a process each attach their
+    /// own threads.
     pub fn attach_thread(self: &Arc<Self>) {
         OF_THREAD.with(|own| _ = own.set(Arc::clone(self)));
     }
 
-    /// Everything since the last call.
+    /// Returns the accumulated metrics as a sample and resets them.
     pub(super) fn take(&self) -> Sample {
         let durations = |of: &AtomicHistogram| Some(of.take()).filter(|taken| !taken.is_empty());
         let mut sample = Sample {
@@ -57,29 +59,29 @@ impl Meters {
         sample
     }
 
-    /// Terms that were fenced since the last call.
+    /// Returns the number of terms fenced since the last call.
     pub(super) fn take_fenced(&self) -> u64 {
         self.fenced.swap(0, Relaxed)
     }
 }
 
-/// One meter for each value of a label. Values are regions and error codes, so there are few.
+/// One meter per label value. The values are regions and error codes, so cardinality is low.
 #[derive(Default)]
 struct Labelled<T>(Mutex<BTreeMap<String, Arc<T>>>);
 
 impl<T: Default> Labelled<T> {
     fn of(&self, label: &str) -> Arc<T> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         Arc::clone(all.entry(label.to_owned()).or_default())
     }
 
     fn take<V>(&self, take: impl Fn(&T) -> Option<V>) -> Vec<(String, V)> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         all.iter().filter_map(|(label, meter)| take(meter).map(|it| (label.clone(), it))).collect()
     }
 }
 
-/// Passes every metric to another recorder, and copies those of the console.
+/// Forwards every metric to the inner recorder, and copies those that the console shows.
 pub(crate) struct MirrorRecorder<R>(pub(crate) R);
 
 impl<R: Recorder> Recorder for MirrorRecorder<R> {
@@ -131,7 +133,7 @@ fn label(key: &Key) -> &str {
     key.labels().next().map_or("", |label| label.value())
 }
 
-/// A metric and its copy.
+/// A metric and the console's copy of it.
 struct Mirrored<M, C>(M, Arc<C>);
 
 impl CounterFn for Mirrored<Counter, AtomicU64> {
@@ -140,7 +142,7 @@ impl CounterFn for Mirrored<Counter, AtomicU64> {
         self.1.fetch_add(by, Relaxed);
     }
 
-    /// The copy counts increments only.
+    /// Does not update the copy, which counts only increments.
     fn absolute(&self, value: u64) {
         self.0.absolute(value);
     }

@@ -1,5 +1,5 @@
-//! The answer to a dry run. It applies the cores' own rules of placement to the mesh as it would
-//! be after the order.
+//! The result of a dry run. Applies the cores' placement rules to the state that the mesh would
+//! have after the command.
 
 use std::collections::BTreeSet;
 
@@ -14,18 +14,18 @@ use crate::command::AdminCommand;
 #[derive(Serialize)]
 pub(super) struct Plan {
     moves: Vec<Move>,
-    /// Sessions that would have to go to another edge.
+    /// Number of sessions that would have to reconnect to another edge.
     sessions: u64,
-    /// Of a failover: what would be missing.
+    /// The possible data loss, if the command is a failover.
     failover: Option<Value>,
 }
 
-/// A shard that would change hands. Of a conversation: the shard that it would go to.
+/// A shard whose owner would change. For a conversation move, the destination shard.
 #[derive(Serialize)]
 struct Move {
     shard: String,
     from: Option<String>,
-    /// None: no other core may serve it.
+    /// The new owner, or `None` if no other core may serve the shard.
     to: Option<String>,
 }
 
@@ -33,7 +33,7 @@ impl Plan {
     pub(super) fn new(view: &View<'_>, command: &AdminCommand, failover: Option<Value>) -> Self {
         let mut sessions = 0;
         if let AdminCommand::Drain(target) | AdminCommand::Kill(target) = command {
-            let leaving = view.heard.answering().filter(|(node, _)| target.contains(node));
+            let leaving = view.node_reports.answering().filter(|(node, _)| target.contains(node));
             sessions = leaving.filter_map(|(_, now)| now.sessions).fold(0, u64::saturating_add);
         }
         Self { moves: moves(view, command), sessions, failover }
@@ -58,9 +58,9 @@ fn moves(view: &View<'_>, command: &AdminCommand) -> Vec<Move> {
     moves.collect()
 }
 
-/// Who should own each shard: now, or after an action.
+/// Computes the intended owner of each shard, either now or after `command`.
 fn placement(view: &View<'_>, command: Option<&AdminCommand>) -> Owners {
-    let staying = view.heard.answering().filter(|(_, now)| !now.state.is_leaving());
+    let staying = view.node_reports.answering().filter(|(_, now)| !now.state.is_leaving());
     let mut nodes: BTreeSet<&NodeId> = staying.map(|(node, _)| node).collect();
     let mut failed_over = view.failed_over.clone();
     match command {
@@ -68,7 +68,7 @@ fn placement(view: &View<'_>, command: Option<&AdminCommand>) -> Owners {
             nodes.retain(|node| !target.contains(node));
         }
         Some(AdminCommand::Undrain(target) | AdminCommand::Restore(target)) => {
-            nodes.extend(view.heard.nodes.keys().filter(|node| target.contains(node)));
+            nodes.extend(view.node_reports.nodes.keys().filter(|node| target.contains(node)));
         }
         Some(AdminCommand::Failover { region, .. }) => {
             let shared = view.world.zones_of(*region).filter(|zone| zone.regions.len() > 1);

@@ -1,9 +1,10 @@
-//! A node's own records: one sample a second, and an event for each change. This is all that runs
-//! while nobody looks at a console. Time is passed in.
+//! Records a node's own history: one sample per second, and an event for each change. This is the
+//! only part of the console that runs without viewers. The caller supplies the time.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use topology::World;
 use wire::{NodeId, RegionId};
 
@@ -13,10 +14,10 @@ use super::report::{Cursor, Event, Observation, Presence, Report, Sample, Shard}
 use super::report::{EVENTS_MAX, HISTORY_S, LATENCY_S, PAGE};
 use super::ring::Ring;
 
-/// An acknowledgement that takes so long is a pause, and worth an event.
+/// Acknowledgement latency at which an `ack.paused` event is recorded.
 const PAUSE_MS: u64 = 1_000;
 
-/// The records of one start of one node.
+/// The records of one node since it started.
 pub struct Recorder {
     node: NodeId,
     world: Arc<World>,
@@ -39,7 +40,8 @@ impl Recorder {
         Self { node, world, meters, started_ms: now_ms, records: Mutex::default() }
     }
 
-    /// Records what has changed since the last call, and a sample if a new second has begun.
+    /// Records the changes since the last call as events, and takes a sample if a new second has
+    /// begun.
     pub fn observe(&self, mut now: Observation, now_ms: u64) {
         let records = &mut *self.lock();
         for shard in &mut now.shards {
@@ -64,7 +66,7 @@ impl Recorder {
         events.into_iter().for_each(|event| records.events.push(Event { at_ms: now_ms, ..event }));
     }
 
-    /// The last observation, and a page of the records after `cursor`.
+    /// Returns the latest observation and one page of the records after `cursor`.
     #[must_use]
     pub fn report(&self, cursor: Cursor, presence: Option<Presence>) -> Report {
         let started_ms = self.started_ms;
@@ -81,12 +83,12 @@ impl Recorder {
     }
 
     fn lock(&self) -> MutexGuard<'_, Records> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+        self.records.lock()
     }
 }
 
 impl Records {
-    /// Completes and keeps a sample. Returns the pauses that it shows.
+    /// Completes and stores a sample. Returns an event for each acknowledgement pause in it.
     fn sample(&mut self, mut sample: Sample) -> Vec<Event> {
         sample.sessions = self.last.sessions.unwrap_or(0);
         sample.lag = self.last.followers.iter().map(|follower| follower.lacks).max().unwrap_or(0);
@@ -99,10 +101,12 @@ impl Records {
     }
 }
 
-/// A home that stays slow is told again only when the wait has doubled.
+/// Returns events for slow home regions. A region that stays slow is reported again only if its
+/// latency has doubled.
 fn pauses(before: &Sample, now: &Sample) -> Vec<Event> {
-    let is_told = |home, ms| slow_homes(before).any(|(was, told)| was == home && ms < 2 * told);
-    let begun = slow_homes(now).filter(|(home, waited_ms)| !is_told(*home, *waited_ms));
+    let is_reported =
+        |home, ms| slow_homes(before).any(|(was, reported_ms)| was == home && ms < 2 * reported_ms);
+    let begun = slow_homes(now).filter(|(home, waited_ms)| !is_reported(*home, *waited_ms));
     let events = begun.map(|(home, waited_ms)| {
         let text = format!("messages to {home} waited up to {:.1} s", waited_ms as f64 / 1e3);
         Event { waited_ms: Some(waited_ms), ..Event::new("ack.paused", home.clone(), text) }

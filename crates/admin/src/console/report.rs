@@ -1,8 +1,9 @@
-//! What a node tells a console, as JSON. Unknown fields are skipped and missing ones have defaults,
-//! so two versions understand each other.
+//! The JSON report that a node sends to a console. Unknown fields are ignored and missing fields
+//! have defaults, so different versions interoperate.
 //!
-//! A report names no author: it counts for the node that was asked. It is untrusted until
-//! [`Report::confine`] has cut it to its bounds and to what that node can know.
+//! A report does not name its author: it is attributed to the node from which it was requested. It
+//! is untrusted until [`Report::confine`] has applied the size limits and removed the data for
+//! which that node is not authoritative.
 
 use std::collections::BTreeSet;
 
@@ -15,30 +16,32 @@ use wire::{NodeId, NodeRole, RegionId, ShardId, ZoneId};
 
 use super::histogram::Histogram;
 
-/// Samples in one report, and events. A console asks again for the rest.
+/// Maximum number of samples, and of events, in one report. A console requests further pages for
+/// the rest.
 pub(super) const PAGE: usize = 128;
-/// Events that are kept of each node.
+/// Maximum number of events retained per node.
 pub(super) const EVENTS_MAX: usize = 1_024;
-/// Samples are kept for so many seconds.
+/// Retention of samples, in seconds.
 pub(super) const HISTORY_S: usize = 900;
-/// For so many of them they keep their latencies by home.
+/// Retention of a sample's latencies by home region, in seconds.
 pub(super) const LATENCY_S: usize = 60;
-/// Reasons of one node, and error codes of one sample.
+/// Maximum number of readiness reasons per node, and of error codes per sample.
 pub(super) const LIST_MAX: usize = 32;
 const NAME_CHARS_MAX: usize = 64;
 const TEXT_CHARS_MAX: usize = 512;
 
-/// The question of a console: how far it has read the records of a node.
+/// A console's request: its read position in the records of a node.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Cursor {
-    /// Tells the starts of a node apart. The numbers below count within one.
+    /// The node's start time, which identifies one run. The positions below are valid only within
+    /// that run.
     pub(super) started_ms: u64,
     pub(super) event: u64,
     pub(super) sample: u64,
 }
 
-/// The answer: how the node stands, and its records after the cursor.
+/// A node's response: its current state and its records after the cursor.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
@@ -50,7 +53,7 @@ pub struct Report {
     pub(super) next: Cursor,
 }
 
-/// How a node stands at one moment, in its own eyes.
+/// A node's view of its own state at one moment.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Observation {
@@ -58,47 +61,47 @@ pub struct Observation {
     pub state: State,
     pub ready: bool,
     pub reasons: Vec<String>,
-    /// Of an edge.
+    /// Number of open sessions. Edges only.
     pub sessions: Option<u64>,
-    /// Of an edge, in reports only: counting looks at every user.
+    /// Edges only. Set only in reports, because counting scans all users.
     pub presence: Option<Presence>,
-    /// The nodes that live, itself included. Only its own events need them.
+    /// The live nodes, including this one. Used only to derive the node's own events.
     #[serde(skip)]
     pub members: BTreeSet<NodeId>,
-    /// One for each other region.
+    /// One link for each other region.
     pub links: Vec<Link>,
-    /// Those that it claims or serves.
+    /// The shards that the node is claiming or serving.
     pub shards: Vec<Shard>,
     pub followers: Vec<Follower>,
     pub failed_over: FailedOver,
 }
 
-/// What a node does for others.
+/// The lifecycle state of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
-    /// It is not there yet.
+    /// The node has not finished starting.
     #[default]
     Starting,
-    /// It takes work.
+    /// The node accepts work.
     Serving,
-    /// It gives away what it has.
+    /// The node is handing its shards or sessions over to other nodes.
     Draining,
-    /// It has nothing any more, and takes nothing.
+    /// The node has handed over its work and accepts no more.
     Drained,
-    /// The process ends.
+    /// The process is shutting down.
     Ending,
 }
 
 impl State {
-    /// Whether it gives away what it has, or has done so.
+    /// Returns whether the node is draining, drained or shutting down.
     #[must_use]
     pub fn is_leaving(self) -> bool {
         matches!(self, Self::Draining | Self::Drained | Self::Ending)
     }
 }
 
-/// Users of an edge, by how others see them.
+/// The number of users at an edge, by the presence status that other users see.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Presence {
     pub online: u64,
@@ -110,35 +113,36 @@ pub struct Presence {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Link {
     pub to: RegionId,
-    /// None: no direct link is up.
+    /// Round-trip time in microseconds, or `None` if no direct link is up.
     pub rtt_us: Option<u32>,
     pub relayed_via: Option<RegionId>,
 }
 
 impl Link {
-    /// Lower is better: direct by round trip, then relayed, then down.
+    /// Returns a sort key, lowest first: direct links by round-trip time, then relayed links, then
+    /// links that are down.
     #[must_use]
     pub fn rank(&self) -> (u32, bool) {
         (self.rtt_us.unwrap_or(u32::MAX), self.relayed_via.is_none())
     }
 }
 
-/// A shard at the core that claims or serves it.
+/// The state of a shard on the core that is claiming or serving it.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Shard {
     pub shard: ShardId,
     pub stage: Stage,
     pub epoch: u64,
-    /// The highest slot acknowledged.
+    /// The highest acknowledged slot.
     pub committed: Option<u64>,
-    /// The highest slot projected.
+    /// The highest projected slot.
     pub projected: Option<u64>,
     pub forks: usize,
-    /// When this stage of this epoch was first seen. The recorder fills it in.
+    /// Time at which this stage of this epoch was first observed. Set by the recorder.
     pub since_ms: Option<u64>,
 }
 
-/// What a core does for a shard.
+/// The stage of a core's ownership of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Stage {
@@ -147,16 +151,16 @@ pub enum Stage {
     HandingOver,
 }
 
-/// How far a region has a single-region shard that another one serves.
+/// A region's replication progress on a single-region shard that another region serves.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Follower {
     pub shard: ShardId,
-    /// Acknowledged frames that are not here yet.
+    /// Number of acknowledged frames that have not been replicated here yet.
     pub lacks: u64,
     pub last_ts_ms: Option<u64>,
 }
 
-/// Something that a node has seen or done. `docs/console.md` lists the kinds.
+/// An event that a node observed or caused. `docs/console.md` lists the kinds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Event {
@@ -181,16 +185,16 @@ impl Event {
     }
 }
 
-/// One second of one node, or the sum over all nodes.
+/// One second of metrics, for one node or summed over all nodes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Sample {
-    /// Its end, seconds since 1970.
+    /// End of the sampled second, as a Unix timestamp.
     pub(super) at_s: u64,
     pub(super) sessions: u64,
     pub(super) deliveries: u64,
     pub(super) behind: u64,
-    /// Frames that the slowest follower lacks.
+    /// Lag of the slowest follower, in frames.
     pub(super) lag: u64,
     #[serde(skip_serializing_if = "Histogram::is_empty")]
     pub(super) commit: Histogram,
@@ -205,12 +209,12 @@ pub(super) struct Sample {
 }
 
 impl Report {
-    /// Whether the node may have more records.
+    /// Returns whether the page is full, in which case the node may have more records.
     pub(super) fn is_full(&self) -> bool {
         self.events.len() >= PAGE || self.samples.len() >= PAGE
     }
 
-    /// Drops what is beyond the bounds, and what `author` is in no position to say.
+    /// Applies the size limits and removes the data for which `author` is not authoritative.
     pub(super) fn confine(&mut self, author: &NodeId, world: &World, now_ms: u64) {
         self.now.confine(author, world);
         let is_core = author.role == NodeRole::Core;
@@ -236,7 +240,7 @@ impl Report {
 }
 
 impl Observation {
-    /// The shards in which it has a term.
+    /// Returns the shards for which the node holds a term.
     pub(super) fn served(&self) -> impl Iterator<Item = &Shard> {
         self.shards.iter().filter(|shard| shard.stage != Stage::Claiming)
     }
@@ -257,13 +261,15 @@ impl Observation {
     }
 }
 
-/// Builds one page at most. A frame full of `{}` would else take sixty times its size.
+/// Deserializes at most one page of entries. Without the limit, a frame full of `{}` would expand
+/// to sixty times its size in memory.
 fn page<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<Vec<T>, D::Error> {
     let entries = Vec::<&RawValue>::deserialize(from)?.into_iter().take(PAGE);
     entries.map(|entry| serde_json::from_str(entry.get()).map_err(D::Error::custom)).collect()
 }
 
-/// Copies, so that the memory of a long text is freed.
+/// Removes control characters and truncates. Copies the text, so that the memory of a long one is
+/// freed.
 fn shorten(text: &mut String, chars_max: usize) {
     *text = text.chars().filter(|c| !c.is_control()).take(chars_max).collect();
 }

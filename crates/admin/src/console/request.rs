@@ -11,7 +11,8 @@ use crate::command::{AdminCommand, Target};
 
 const REASON_CHARS_MAX: usize = 200;
 
-/// The body of `POST /v1/orders`. An unknown field is refused: it may be a misspelt `dry_run`.
+/// The body of `POST /v1/orders`. Unknown fields are rejected, because one could be a misspelled
+/// `dry_run`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Request {
@@ -25,13 +26,13 @@ pub(super) struct Request {
     pub(super) reason: String,
 }
 
-/// An order that was taken.
+/// The record of an accepted admin command.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct CommandRecord {
     pub(super) id: u64,
     #[serde(flatten)]
     pub(super) request: Request,
-    /// The address that it came from. The secret names no person.
+    /// The client's IP address. The shared secret does not identify a person.
     pub(super) who: String,
     pub(super) state: Progress,
     pub(super) steps: Vec<Step>,
@@ -53,7 +54,7 @@ pub(super) struct Step {
 }
 
 impl Request {
-    /// What it asks, or what is wrong with it.
+    /// Validates the request and converts it to a command. The error is a message for the operator.
     pub(super) fn command(&self, world: &World) -> Result<AdminCommand, String> {
         self.check_reason()?;
         let region = |name: &Option<String>| -> Result<_, String> {
@@ -62,7 +63,7 @@ impl Request {
         };
         let node = self.node.as_deref().map(|name| world.node_named(name)).transpose();
         let target = match (region(&self.region)?, node.map_err(|error| error.to_string())?) {
-            (Some(_), Some(_)) => return Err("name a region or a node, not both".into()),
+            (Some(_), Some(_)) => return Err("specify a region or a node, not both".into()),
             (region, node) => region.map(Target::Region).or(node.map(Target::Node)),
         };
         Ok(match (self.kind.as_str(), target, region(&self.to)?, &self.conversation) {
@@ -79,17 +80,19 @@ impl Request {
             ("cut", Some(Target::Region(a)), Some(b), None) if a != b => AdminCommand::Cut(a, b),
             ("heal", Some(Target::Region(a)), Some(b), None) if a != b => AdminCommand::Heal(a, b),
             ("move", None, Some(to), Some(conversation)) => movement(world, conversation, to)?,
-            (kind, ..) => return Err(format!("{kind} takes {}", fields_of(kind))),
+            (kind, ..) => return Err(format!("{kind} requires {}", fields_of(kind))),
         })
     }
 
     fn check_reason(&self) -> Result<(), String> {
         if !self.dry_run && self.reason.trim().is_empty() {
-            return Err("give a reason: it goes into the audit line".into());
+            return Err("a reason is required for the audit log".into());
         }
         if self.reason.chars().count() > REASON_CHARS_MAX || self.reason.contains(char::is_control)
         {
-            return Err(format!("a reason is one line of at most {REASON_CHARS_MAX} characters"));
+            return Err(format!(
+                "the reason must be one line of at most {REASON_CHARS_MAX} characters"
+            ));
         }
         Ok(())
     }
@@ -98,7 +101,7 @@ impl Request {
 fn fields_of(kind: &str) -> &'static str {
     match kind {
         "failover" | "failback" => "`region`",
-        "cut" | "heal" => "`region`, and another one as `to`",
+        "cut" | "heal" => "`region`, and another region as `to`",
         "move" => "`conversation` and `to`",
         _ => "`region` or `node`",
     }
@@ -106,14 +109,14 @@ fn fields_of(kind: &str) -> &'static str {
 
 fn movement(world: &World, id: &str, to: RegionId) -> Result<AdminCommand, String> {
     let conversation: ConversationId =
-        id.parse().map_err(|_| format!("{id:?} is no id of a conversation"))?;
+        id.parse().map_err(|_| format!("{id:?} is not a valid conversation ID"))?;
     if !world.has_shard(&ShardId { home: to, ..conversation.shard }) {
         return Err(format!("{} is outside the conversation's zone", world.region_name(to)));
     }
     Ok(AdminCommand::Move { conversation, to })
 }
 
-/// Such as `cut eu-west to us-east`.
+/// Formats the request as, for example, `cut eu-west to us-east`.
 impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.kind)?;

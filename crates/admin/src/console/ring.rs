@@ -1,8 +1,8 @@
-//! The last entries of a sequence, numbered from 1, so that a reader can go on where it stopped.
+//! A ring buffer whose entries are numbered from 1, so that a reader can resume where it stopped.
 
 use std::collections::VecDeque;
 
-/// Full, it drops its oldest entry.
+/// Holds up to `MAX` entries. When full, it drops the oldest entry.
 pub(super) struct Ring<T, const MAX: usize> {
     entries: VecDeque<T>,
     dropped: u64,
@@ -23,7 +23,7 @@ impl<T: Clone, const MAX: usize> Ring<T, MAX> {
         self.entries.push_back(entry);
     }
 
-    /// Up to `limit` entries after this number, and the number to go on after.
+    /// Returns up to `limit` entries after `number`, and the number to pass to the next call.
     pub(super) fn after(&self, number: u64, limit: usize) -> (Vec<T>, u64) {
         let skip = number.saturating_sub(self.dropped).min(self.entries.len() as u64);
         let page: Vec<T> = self.entries.range(skip as usize..).take(limit).cloned().collect();
@@ -35,7 +35,7 @@ impl<T: Clone, const MAX: usize> Ring<T, MAX> {
         self.entries.iter()
     }
 
-    /// The entry that has so many newer ones.
+    /// Returns the entry that is `newer` positions before the newest.
     pub(super) fn aged(&mut self, newer: usize) -> Option<&mut T> {
         self.entries.iter_mut().nth_back(newer)
     }
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reader_that_fell_behind_goes_on_at_the_oldest_entry() {
+    fn a_lagging_reader_resumes_at_the_oldest_entry() {
         let mut ring = Ring::<u64, 3>::default();
         (1..=5).for_each(|n| ring.push(n));
         assert_eq!(ring.after(1, 2), (vec![3, 4], 4));

@@ -1,5 +1,6 @@
-//! The console over HTTP; `docs/console.md` describes the routes. Looking is open, orders need the
-//! secret. There is no cookie and no CORS, so a page of another origin can do neither.
+//! The console's HTTP routes, described in `docs/console.md`. Reads need no authentication, and
+//! admin commands require the secret. There are no cookies and no CORS headers, so a cross-origin
+//! page can do neither.
 
 use std::sync::Arc;
 
@@ -23,15 +24,15 @@ use super::service::Console;
 use super::stream;
 use crate::access::{self, Caller, problem};
 
-/// Streams of one listener; one more is refused.
+/// Maximum number of concurrent streams per listener. Further streams are rejected.
 const STREAMS_MAX: usize = 32;
 const REQUEST_BYTES_MAX: usize = 4_096;
 
 type Shared = State<Arc<Console>>;
 
-/// Streams end with `stop`, so that the listener can.
+/// Builds the router. Streams end when `stop` is cancelled, so that the listener can shut down.
 pub(crate) fn router(console: Arc<Console>, stop: CancellationToken) -> Router {
-    let places = Arc::new(Semaphore::new(STREAMS_MAX));
+    let permits = Arc::new(Semaphore::new(STREAMS_MAX));
     let commands = Router::new()
         .route("/v1/orders", post(submit_command))
         .layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX));
@@ -42,7 +43,7 @@ pub(crate) fn router(console: Arc<Console>, stop: CancellationToken) -> Router {
         .route("/v1/mesh", get(mesh))
         .route(
             "/v1/mesh/stream",
-            get(move |console, headers| watch(console, headers, places, stop)),
+            get(move |console, headers| watch(console, headers, permits, stop)),
         )
         .route("/v1/mesh/events", get(events))
         .route("/v1/mesh/history", get(history))
@@ -62,24 +63,30 @@ async fn page(State(console): Shared, file: Option<Path<String>>, headers: Heade
 }
 
 async fn mesh(State(console): Shared) -> impl IntoResponse {
-    let heard = console.look().await;
-    Json(console.mesh(&heard))
+    let node_reports = console.look().await;
+    Json(console.mesh(&node_reports))
 }
 
 async fn watch(
     State(console): Shared,
     headers: HeaderMap,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     stop: CancellationToken,
 ) -> Response {
-    // Another page could read nothing, but it could take every place.
+    // A cross-origin page cannot read the stream, but it could exhaust the permits.
     if headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin" && site != "none") {
-        return problem(StatusCode::FORBIDDEN, "only the console's own page may watch");
+        return problem(
+            StatusCode::FORBIDDEN,
+            "cross-origin requests to the console stream are not allowed",
+        );
     }
-    let Ok(place) = places.try_acquire_owned() else {
-        return problem(StatusCode::SERVICE_UNAVAILABLE, "too many people watch; ask another node");
+    let Ok(permit) = permits.try_acquire_owned() else {
+        return problem(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "too many open console streams; use another node",
+        );
     };
-    Sse::new(stream::frames(console, place).take_until(stop.cancelled_owned())).into_response()
+    Sse::new(stream::frames(console, permit).take_until(stop.cancelled_owned())).into_response()
 }
 
 #[derive(Deserialize)]
@@ -116,7 +123,7 @@ async fn records(State(console): Shared) -> impl IntoResponse {
 async fn record(State(console): Shared, Path(id): Path<u64>) -> Response {
     match console.records().get(&id) {
         Some(record) => Json(record).into_response(),
-        None => problem(StatusCode::NOT_FOUND, "this console remembers no such order"),
+        None => problem(StatusCode::NOT_FOUND, "no such order on this console"),
     }
 }
 
@@ -131,7 +138,8 @@ async fn submit_command(
     };
     let can = console.options.deployment.can();
     if !can.contains(&request.kind.as_str()) {
-        let why = format!("{} takes these orders: {}", console.options.name, can.join(", "));
+        let why =
+            format!("{} supports only these orders: {}", console.options.name, can.join(", "));
         return problem(StatusCode::BAD_REQUEST, &why);
     }
     match request.command(&console.options.world) {
@@ -144,7 +152,10 @@ async fn submit_command(
             Some(record) => {
                 (StatusCode::ACCEPTED, Json(json!({ "order": record }))).into_response()
             }
-            None => problem(StatusCode::TOO_MANY_REQUESTS, "too many orders are running; wait"),
+            None => problem(
+                StatusCode::TOO_MANY_REQUESTS,
+                "too many orders are running; try again later",
+            ),
         },
     }
 }

@@ -1,11 +1,12 @@
-//! The console of one process. It has no task of its own for looking: a request collects the
-//! reports, and requests of the same moment share them.
+//! The console of one process. It has no background polling task: reports are collected on demand,
+//! and concurrent requests share one round of collection.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use tasks::Tasks;
 use tasks::clock::unix_ms;
@@ -22,37 +23,41 @@ use super::request::{CommandRecord, Progress, Request, Step};
 use super::view::View;
 use crate::command::AdminCommand;
 
-/// A node that has not answered by then is marked as silent.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Reports are used for so long, however many people look.
-const FRESH: Duration = Duration::from_millis(700);
-/// Reports of one node in one round: enough for all its records.
+/// A node that does not respond within this time is marked as silent.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Lifetime of the collected reports. It bounds the request rate regardless of the number of
+/// viewers.
+const CACHE_TTL: Duration = Duration::from_millis(700);
+/// Maximum number of pages requested from one node per round. This is enough for all of its
+/// records.
 const PAGES_MAX: usize = 8;
-/// Orders at once; one more is refused.
+/// Maximum number of concurrent admin commands. Further commands are rejected.
 const RUNNING_MAX: usize = 8;
-/// Orders that are remembered; the oldest one that has ended gives way.
+/// Maximum number of command records. When the limit is reached, the oldest finished command is
+/// evicted.
 const RECORDS_MAX: usize = 128;
 
-/// What a console needs.
+/// Options for [`Console::new`].
 pub struct ConsoleOptions {
-    /// Who answers, such as `eu-west/core/1`.
+    /// The name of the process that serves the console, such as `eu-west/core/1`.
     pub name: String,
     pub world: Arc<World>,
     pub deployment: Arc<dyn Deployment>,
-    /// That of its node, through which other consoles hear of its orders. None: it is no node.
+    /// The node's recorder, through which other consoles learn of this console's commands. `None`
+    /// if the console does not run on a node.
     pub recorder: Option<Arc<Recorder>>,
-    /// What orders must show as Bearer; none: it takes no orders.
+    /// The bearer token required for admin commands. If `None`, they are disabled.
     pub secret: Option<String>,
     pub page: static_files::Bundle,
-    /// Orders run there, so that they outlive the request that gave them.
+    /// Runs the admin commands, so that they outlive the request that submitted them.
     pub tasks: Tasks,
 }
 
-/// See the module. Several listeners may share one.
+/// Collects reports and executes admin commands. Several listeners may share one console.
 pub struct Console {
     pub(super) options: ConsoleOptions,
     collector: Mutex<Collector>,
-    /// When the last round ended. Held during a round.
+    /// The time at which the last round of collection ended. Locked during a round.
     collected: tokio::sync::Mutex<Option<Instant>>,
     records: Mutex<BTreeMap<u64, CommandRecord>>,
 }
@@ -64,11 +69,12 @@ impl Console {
         Arc::new(Self { options, collector, collected, records })
     }
 
-    /// What all nodes say, asked anew unless that is fresh. Cancel safe.
+    /// Returns the reports of all nodes, collecting them first if the cached ones have expired.
+    /// Cancel safe.
     pub(super) async fn look(&self) -> MutexGuard<'_, Collector> {
         let mut collected = self.collected.lock().await;
-        if collected.is_none_or(|at| at.elapsed() >= FRESH) {
-            // Also a round that its caller abandons counts.
+        if collected.is_none_or(|at| at.elapsed() >= CACHE_TTL) {
+            // Set the time first, so that a cancelled round also counts.
             *collected = Some(Instant::now());
             let nodes = self.options.deployment.nodes();
             self.collector().nodes.retain(|node, _| nodes.contains(node));
@@ -79,14 +85,14 @@ impl Console {
     }
 
     async fn collect(&self, node: &NodeId) {
-        let deadline = Instant::now() + ANSWER_TIMEOUT;
+        let deadline = Instant::now() + REPORT_TIMEOUT;
         for page in 0..PAGES_MAX {
-            let cursor = self.collector().nodes.get(node).map(|heard| heard.cursor);
+            let cursor = self.collector().nodes.get(node).map(|node_reports| node_reports.cursor);
             let asked = self.options.deployment.report(node, cursor.unwrap_or_default());
             let report = match timeout_at(deadline, asked).await.unwrap_or(Err(NoReport::Silent)) {
                 Ok(report) => report,
                 Err(why) if page == 0 => return self.collector().miss(node, why),
-                // It has answered. The next round reads on.
+                // The node has responded to an earlier page. The next round reads the rest.
                 Err(_) => return,
             };
             let has_more = report.is_full();
@@ -97,10 +103,10 @@ impl Console {
         }
     }
 
-    /// The body of `/v1/mesh`.
-    pub(super) fn mesh(&self, heard: &Collector) -> Value {
+    /// Returns the body of `/v1/mesh`.
+    pub(super) fn mesh(&self, node_reports: &Collector) -> Value {
         let ConsoleOptions { name, world, deployment, secret, .. } = &self.options;
-        let mut mesh = View::new(world, heard).to_json(|a, b| deployment.is_cut(a, b));
+        let mut mesh = View::new(world, node_reports).to_json(|a, b| deployment.is_cut(a, b));
         mesh["at_ms"] = json!(unix_ms());
         mesh["asked"] = json!(name);
         mesh["version"] = json!(env!("CARGO_PKG_VERSION"));
@@ -110,11 +116,11 @@ impl Console {
 
     pub(super) async fn dry_run(&self, command: &AdminCommand) -> Result<Plan, String> {
         let failover = self.options.deployment.dry_run(command).await?;
-        let heard = self.look().await;
-        Ok(Plan::new(&View::new(&self.options.world, &heard), command, failover))
+        let node_reports = self.look().await;
+        Ok(Plan::new(&View::new(&self.options.world, &node_reports), command, failover))
     }
 
-    /// Takes an order and begins with it. None: too many are running.
+    /// Records a command and starts executing it. Returns `None` if too many are running.
     pub(super) fn begin(
         self: &Arc<Self>,
         request: Request,
@@ -151,7 +157,7 @@ impl Console {
         self.records().insert(record.id, record);
     }
 
-    /// Writes a step to the log, the timeline and the order.
+    /// Writes a step to the audit log, the timeline and the command's record.
     fn audit(&self, record: &mut CommandRecord, step: String) {
         let CommandRecord { id, request, who, .. } = &*record;
         let kind = match record.state {
@@ -177,13 +183,13 @@ impl Console {
         }
     }
 
-    /// Never call it while the collector is held.
+    /// Locks the command records. Must not be called while the collector is locked.
     pub(super) fn records(&self) -> MutexGuard<'_, BTreeMap<u64, CommandRecord>> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+        self.records.lock()
     }
 
     fn collector(&self) -> MutexGuard<'_, Collector> {
-        self.collector.lock().unwrap_or_else(PoisonError::into_inner)
+        self.collector.lock()
     }
 }
 
@@ -193,7 +199,7 @@ fn require_decision(result: Value) -> Result<Value, String> {
         return Ok(result);
     }
     Err(format!(
-        "nothing has changed: {} is lost; bring it back, or accept the loss",
+        "nothing has changed: {} is down; restore it, or accept the data loss",
         result["region"].as_str().unwrap_or_default()
     ))
 }

@@ -1,5 +1,5 @@
-//! `/v1/mesh/stream`: a snapshot, and then each second what has changed. The reader's connection
-//! drives it, so nothing queues for a slow reader: they get fewer, larger patches.
+//! `/v1/mesh/stream`: a snapshot, followed by a patch every second. The client's connection drives
+//! the stream, so nothing is queued for a slow client. It receives fewer, larger patches instead.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::request::CommandRecord;
 use super::service::Console;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The lists of `/v1/mesh` that change, each with the fields that make the key of an entry.
+/// The lists in `/v1/mesh` that can change, each with the fields that form the key of an entry.
 const KEYS: [(&str, &[&str]); 5] = [
     ("regions", &["name"]),
     ("nodes", &["node"]),
@@ -27,7 +27,7 @@ const KEYS: [(&str, &[&str]); 5] = [
 
 type Frame = Result<Event, axum::Error>;
 
-/// What one reader has got so far.
+/// The state that has been sent to one client so far.
 #[derive(Default)]
 struct StreamPosition {
     mesh: Option<Value>,
@@ -35,12 +35,12 @@ struct StreamPosition {
     records: BTreeMap<u64, CommandRecord>,
 }
 
-/// Holds `place` for as long as it is read.
+/// Returns the stream for one client. The semaphore permit is held until the stream is dropped.
 pub(super) fn frames(
     console: Arc<Console>,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 ) -> impl Stream<Item = Frame> {
-    let rounds = stream::unfold((StreamPosition::default(), console, place), |mut reader| async {
+    let rounds = stream::unfold((StreamPosition::default(), console, permit), |mut reader| async {
         let (sent, console, _) = &mut reader;
         if sent.mesh.is_some() {
             tokio::time::sleep(INTERVAL).await;
@@ -54,13 +54,14 @@ pub(super) fn frames(
 
 impl StreamPosition {
     async fn mesh_and_events(&mut self, console: &Console) -> Vec<Frame> {
-        let heard = console.look().await;
-        let (mesh, events) = (console.mesh(&heard), heard.events(self.event, EVENTS_MAX));
+        let node_reports = console.look().await;
+        let (mesh, events) =
+            (console.mesh(&node_reports), node_reports.events(self.event, EVENTS_MAX));
         let first = if let Some(before) = &self.mesh {
             self.event = events.last().map(|event| event.id).or(self.event);
             frame("patch", patch(before, &mesh))
         } else {
-            self.event = Some(heard.last_id());
+            self.event = Some(node_reports.last_id());
             frame("snapshot", &mesh)
         };
         self.mesh = Some(mesh);
@@ -78,7 +79,7 @@ fn frame(name: &str, data: impl Serialize) -> Frame {
     Event::default().event(name).json_data(data)
 }
 
-/// For each list the entries that differ, by key; `null` for one that is gone.
+/// Returns the changed entries of each list, by key. A removed entry is `null`.
 fn patch(before: &Value, now: &Value) -> Value {
     let mut patch = json!({ "at_ms": now["at_ms"] });
     for (list, fields) in KEYS {
@@ -103,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_patch_names_what_came_changed_and_went_and_nothing_else() {
+    fn a_patch_contains_only_added_changed_and_removed_entries() {
         let link = |to, up| json!({ "from": "a", "to": to, "up": up });
         let before = json!({ "links": [link("b", true), link("c", true), link("d", true)] });
         let now =

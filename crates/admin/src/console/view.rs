@@ -1,5 +1,5 @@
-//! The mesh as `/v1/mesh` shows it: the world, and the last reports put side by side. A silent node
-//! adds nothing but its name, so nothing stale looks alive.
+//! The body of `/v1/mesh`: the world, combined with the latest report of each node. A silent node
+//! contributes only its name, so that stale data never appears live.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,23 +15,23 @@ use super::report::{Shard, Stage, State};
 
 pub(super) struct View<'a> {
     pub(super) world: &'a World,
-    pub(super) heard: &'a Collector,
-    /// If two cores say that they serve a shard, the later term is right.
+    pub(super) node_reports: &'a Collector,
+    /// The owner of each shard. If two cores report serving a shard, the higher epoch wins.
     pub(super) owners: BTreeMap<ShardId, (&'a NodeId, &'a Shard)>,
     pub(super) failed_over: FailedOver,
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(world: &'a World, heard: &'a Collector) -> Self {
+    pub(super) fn new(world: &'a World, node_reports: &'a Collector) -> Self {
         let (mut claims, mut failed_over) = (Vec::new(), FailedOver::new());
-        for (node, now) in heard.answering() {
+        for (node, now) in node_reports.answering() {
             claims.extend(now.shards.iter().map(|shard| (node, shard)));
             failed_over.extend(&now.failed_over);
         }
         claims.sort_by_key(|(_, shard)| (shard.stage != Stage::Claiming, shard.epoch));
         let mut owners = BTreeMap::new();
         owners.extend(claims.into_iter().map(|(node, shard)| (shard.shard, (node, shard))));
-        Self { world, heard, owners, failed_over }
+        Self { world, node_reports, owners, failed_over }
     }
 
     pub(super) fn to_json(&self, is_cut: impl Fn(RegionId, RegionId) -> bool) -> Value {
@@ -40,7 +40,7 @@ impl<'a> View<'a> {
         json!({
             "world": self.world(),
             "regions": list(regions(), |region| self.region(region)),
-            "nodes": list(&self.heard.nodes, |(node, heard)| self.node(node, heard)),
+            "nodes": list(&self.node_reports.nodes, |(node, node_reports)| self.node(node, node_reports)),
             "links": list(pairs, |(from, to)| self.link(from, to, is_cut(from, to))),
             "shards": list(self.world.all_shards(), |shard| self.shard(shard)),
             "followers": self.followers(),
@@ -88,8 +88,8 @@ impl<'a> View<'a> {
     }
 
     fn region_state(&self, region: RegionId) -> &'static str {
-        let here = self.heard.nodes.iter().filter(|(node, _)| node.region == region);
-        let nodes = || here.clone().map(|(_, heard)| heard.now.as_ref());
+        let here = self.node_reports.nodes.iter().filter(|(node, _)| node.region == region);
+        let nodes = || here.clone().map(|(_, node_reports)| node_reports.now.as_ref());
         if nodes().next().is_none() {
             "empty"
         } else if nodes().all(|now| matches!(now, Err(NoReport::Killed))) {
@@ -107,25 +107,25 @@ impl<'a> View<'a> {
         }
     }
 
-    fn node(&self, node: &NodeId, heard: &NodeRecord) -> Value {
-        let now = heard.now.as_ref().ok();
+    fn node(&self, node: &NodeId, node_reports: &NodeRecord) -> Value {
+        let now = node_reports.now.as_ref().ok();
         json!({
             "node": self.world.name_of(node),
             "region": self.world.region_name(node.region),
             "role": node.role,
             "version": now.map(|now| &now.version),
             "minor": now.and_then(|now| now.version.split('.').nth(1)?.parse::<u32>().ok()),
-            "state": heard.now.as_ref().map_or_else(|why| json!(why), |now| json!(now.state)),
+            "state": node_reports.now.as_ref().map_or_else(|why| json!(why), |now| json!(now.state)),
             "ready": now.is_some_and(|now| now.ready),
             "reasons": now.map_or(&[][..], |now| &now.reasons),
-            "heard_ms": heard.at_ms,
+            "heard_ms": node_reports.at_ms,
             "sessions": now.and_then(|now| now.sessions),
             "presence": now.and_then(|now| now.presence),
         })
     }
 
     fn link(&self, from: RegionId, to: RegionId, cut: bool) -> Value {
-        let here = self.heard.answering().filter(|(node, _)| node.region == from);
+        let here = self.node_reports.answering().filter(|(node, _)| node.region == from);
         let links = here.flat_map(|(_, now)| &now.links).filter(|link| link.to == to);
         let best = links.min_by_key(|link| link.rank());
         let rtt_us = best.and_then(|link| link.rtt_us);
@@ -157,7 +157,7 @@ impl<'a> View<'a> {
     }
 
     fn followers(&self) -> Value {
-        let nodes = self.heard.answering();
+        let nodes = self.node_reports.answering();
         let all = nodes.flat_map(|(node, now)| now.followers.iter().map(move |it| (node, it)));
         list(all, |(node, follower)| {
             json!({

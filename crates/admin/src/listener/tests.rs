@@ -54,7 +54,7 @@ async fn ask(admin: &Admin, method: &str, path: &str, token: Option<&str>) -> (u
 }
 
 #[tokio::test]
-async fn readiness_says_what_is_true_at_that_moment() {
+async fn readiness_is_evaluated_for_each_request() {
     let draining = Arc::new(AtomicBool::new(false));
     let asked = draining.clone();
     let admin = started(move || {
@@ -75,7 +75,7 @@ async fn readiness_says_what_is_true_at_that_moment() {
 }
 
 #[tokio::test]
-async fn what_is_counted_can_be_scraped_from_every_endpoint_of_the_process() {
+async fn metrics_can_be_scraped_from_every_listener_of_the_process() {
     let (one, other) = (started(Readiness::default).await, started(Readiness::default).await);
     metrics::counter!("hearth_test_events_total", "region" => "eu-west").increment(3);
     metrics::histogram!("hearth_test_seconds").record(0.002);
@@ -91,14 +91,14 @@ async fn what_is_counted_can_be_scraped_from_every_endpoint_of_the_process() {
 }
 
 #[tokio::test]
-async fn a_stopped_endpoint_is_gone_in_time() {
+async fn a_stopped_listener_closes_before_the_deadline() {
     let admin = started(Readiness::default).await;
-    assert_eq!(fetch(&admin, "/readyz").await.0, 503, "not ready unless somebody says so");
+    assert_eq!(fetch(&admin, "/readyz").await.0, 503, "the default is not ready");
     assert_eq!(admin.stop(Duration::from_secs(60)).await, Stopped::InTime);
     assert!(net::OsNet.connect(admin.local_addr()).await.is_err());
 }
 
-/// Remembers what it was asked.
+/// Records the calls that it receives.
 #[derive(Default)]
 struct FakeOperator {
     asked: std::sync::Mutex<Vec<&'static str>>,
@@ -136,7 +136,7 @@ impl Operator for FakeOperator {
 }
 
 #[tokio::test]
-async fn orders_are_taken_from_whoever_shows_the_token_and_from_nobody_else() {
+async fn admin_commands_require_the_correct_token() {
     let operator = Arc::new(FakeOperator::default());
     let world = Arc::new(World::default_world());
     let shard = world.all_shards()[0];
@@ -175,7 +175,11 @@ async fn orders_are_taken_from_whoever_shows_the_token_and_from_nobody_else() {
     let (status, text) = ask(&admin, "POST", "/reload", Some("secret")).await;
     assert_eq!((status, text.as_str()), (200, r#"{"taken":["the certificate"],"refused":[]}"#));
     operator.refuses.store(true, Ordering::SeqCst);
-    assert_eq!(ask(&admin, "POST", "/reload", Some("secret")).await.0, 409, "a part was refused");
+    assert_eq!(
+        ask(&admin, "POST", "/reload", Some("secret")).await.0,
+        409,
+        "part of the reload was rejected"
+    );
     let refused = ask(&admin, "POST", "/drain", Some("secret")).await;
     assert_eq!(refused, (409, r#"{"message":"it is starting"}"#.into()));
     assert_eq!(
@@ -186,7 +190,7 @@ async fn orders_are_taken_from_whoever_shows_the_token_and_from_nobody_else() {
 }
 
 #[tokio::test]
-async fn a_node_without_a_token_takes_no_orders_and_says_what_to_do() {
+async fn a_node_without_a_token_rejects_commands_with_a_hint() {
     let world = Arc::new(World::default_world());
     let steering = NodeControl { operator: Arc::new(FakeOperator::default()), world, token: None };
     let admin = started_with(Readiness::default, Some(steering)).await;

@@ -2,7 +2,8 @@ use serde_json::{Value, json};
 
 use super::*;
 
-/// Of RFC 8037, appendix A.2; RFC 7515, appendix A.3; RFC 7515, appendix A.2.
+/// The test keys are from RFC 8037 appendix A.2, RFC 7515 appendix A.3 and RFC 7515 appendix A.2,
+/// in that order.
 const ED25519_X: &str = "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo";
 const P256_X: &str = "f83OJ3D2xF1Bg8vub9tLe1gHMzV76e8Tus9uPHvRVEU";
 const P256_Y: &str = "x_FEzRu9m36HLN_tue659LNpXW6pCyStikYjKIWI5a0";
@@ -46,7 +47,7 @@ fn each_key_has_one_algorithm() {
 }
 
 #[test]
-fn keys_for_other_things_are_left_out() {
+fn keys_for_other_purposes_or_algorithms_are_ignored() {
     let others = [
         with(rsa(), "use", "enc"),
         with(rsa(), "alg", "PS256"),
@@ -63,31 +64,31 @@ fn keys_for_other_things_are_left_out() {
 }
 
 #[test]
-fn a_malformed_weak_or_private_key_is_named() {
+fn the_error_identifies_a_malformed_weak_or_private_key() {
     let point_of_order_one = "AQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
     let cases = [
         (with(ed(), "x", "AAAA"), "x is not 32 bytes"),
-        (with(ed(), "x", "!"), "a part is not base64url"),
+        (with(ed(), "x", "!"), "a parameter is not base64url"),
         (with(ed(), "x", point_of_order_one), "is a weak key"),
         (with(ed(), "d", "secret"), "is a private key"),
-        (with(ec(), "y", P256_X), "x and y are not a point of P-256"),
+        (with(ec(), "y", P256_X), "x and y are not a point on P-256"),
         (with(ec(), "y", "AAAA"), "x and y are not 32 bytes each"),
-        (json!({"kty": "EC", "crv": "P-256", "x": P256_X}), "lacks a part"),
-        (with(rsa(), "n", &RSA_N[..172]), "n is not of 2048 to 4096 bits"),
-        (with(rsa(), "n", RSA_N.repeat(3)), "n is not of 2048 to 4096 bits"),
+        (json!({"kty": "EC", "crv": "P-256", "x": P256_X}), "is missing a required parameter"),
+        (with(rsa(), "n", &RSA_N[..172]), "n is not 2048 to 4096 bits long"),
+        (with(rsa(), "n", RSA_N.repeat(3)), "n is not 2048 to 4096 bits long"),
         (with(rsa(), "e", "AQ"), "e is not an odd number from 3"),
         (with(rsa(), "e", "Ag"), "e is not an odd number from 3"),
         (with(rsa(), "e", ""), "e is not an odd number from 3"),
-        (ed(), "has the kid of an earlier one"),
+        (ed(), "has the same kid as an earlier key"),
     ];
     for (bad, why) in cases {
         let error = parse(&[ed(), bad]).unwrap_err().to_string();
-        assert!(error.contains("key 2: ") && error.contains(why), "{error}, not {why}");
+        assert!(error.contains("key 2: ") && error.contains(why), "expected {why}, got {error}");
     }
 }
 
 #[test]
-fn what_is_no_key_set_says_so() {
+fn an_invalid_or_empty_key_set_is_rejected() {
     for text in ["", "{}", "[]", r#"{"keys":{}}"#, r#"{"keys":[{}]}"#, r#"{"keys":[]}"#] {
         assert!(Jwks::parse(text).is_err(), "{text}");
     }
@@ -95,7 +96,7 @@ fn what_is_no_key_set_says_so() {
 
 proptest::proptest! {
     #[test]
-    fn garbage_is_never_a_panic(text in ".{0,200}", x in "[A-Za-z0-9_-]{0,90}", y in "[A-Za-z0-9_-]{40,50}") {
+    fn arbitrary_key_sets_never_cause_a_panic(text in ".{0,200}", x in "[A-Za-z0-9_-]{0,90}", y in "[A-Za-z0-9_-]{40,50}") {
         let _ = Jwks::parse(&text);
         for key in [with(ed(), "x", x.clone()), with(with(ec(), "x", x.clone()), "y", y.clone()), with(with(rsa(), "n", x.repeat(6)), "e", y)] {
             let _ = parse(&[key]);

@@ -3,7 +3,7 @@ use std::os::unix::fs::PermissionsExt;
 use super::*;
 
 #[test]
-fn keys_are_made_once_and_only_their_owner_may_read_them() {
+fn keys_are_created_once_and_readable_only_by_their_owner() {
     let data = tempfile::tempdir().unwrap();
     let folder = data.path().join("keys");
     let made = Keys::load_or_create(&folder).unwrap();
@@ -18,12 +18,12 @@ fn keys_are_made_once_and_only_their_owner_may_read_them() {
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect();
     files.sort();
-    assert_eq!(files, ["dev.pem", "stream.pem"], "no draft is left");
+    assert_eq!(files, ["dev.pem", "stream.pem"], "no temporary file remains");
     assert!(files.iter().all(|file| mode(&folder.join(file)) == 0o600));
 }
 
 #[test]
-fn many_who_start_at_once_end_with_one_key() {
+fn concurrent_callers_get_the_same_key() {
     let data = tempfile::tempdir().unwrap();
     let keys: Vec<[u8; 32]> = std::thread::scope(|scope| {
         let threads: Vec<_> = (0..8)
@@ -35,7 +35,7 @@ fn many_who_start_at_once_end_with_one_key() {
 }
 
 #[test]
-fn a_key_that_others_may_read_is_refused() {
+fn a_key_readable_by_other_users_is_rejected() {
     let data = tempfile::tempdir().unwrap();
     DevIssuer::load_or_create(data.path()).unwrap();
     let path = data.path().join("dev.pem");
@@ -46,7 +46,7 @@ fn a_key_that_others_may_read_is_refused() {
 }
 
 #[test]
-fn a_missing_or_broken_key_is_said_to_be() {
+fn a_missing_or_corrupt_key_is_reported() {
     let data = tempfile::tempdir().unwrap();
     let missing = DevIssuer::load(data.path()).unwrap_err();
     assert!(missing.to_string().contains("dev.pem"), "{missing}");
@@ -55,7 +55,7 @@ fn a_missing_or_broken_key_is_said_to_be() {
 }
 
 #[test]
-fn a_signing_key_never_shows_its_secret() {
+fn debug_output_does_not_reveal_the_private_key() {
     let shown = format!(
         "{:?}",
         Keys { dev: DevIssuer::from_seed([5; 32]), stream: StreamKey::from_seed([6; 32]) }

@@ -1,6 +1,6 @@
-//! Bot tokens: identity tokens that the mesh itself signs, with the key that all edges share.
+//! Bot tokens: identity tokens that the mesh signs itself, with the key that all edges share.
 //!
-//! Only their issuer may name a bot, and it may name nobody else.
+//! Only the bot issuer can issue tokens for bots, and it cannot issue tokens for other users.
 
 use serde_json::json;
 use wire::{TenantId, UserId};
@@ -8,11 +8,11 @@ use wire::{TenantId, UserId};
 use super::Verifier;
 use crate::{AUDIENCE, BOT_ISSUER};
 
-/// Ten years. A token ends earlier when its bot is deleted, which the edge checks.
+/// Ten years. The edge rejects a token earlier if its bot has been deleted.
 const TTL_S: u64 = 10 * 365 * 24 * 3_600;
 
 impl Verifier {
-    /// Issues the token of a bot.
+    /// Issues a token for a bot.
     #[must_use]
     pub fn issue_bot(&self, tenant: &TenantId, bot: &UserId, now_ms: u64) -> String {
         let iat = now_ms / 1000;

@@ -1,13 +1,14 @@
-//! The claims of tokens without their signatures, for `tests/fuzz`: a fuzzer cannot sign.
+//! Claim validation without signature verification, for `tests/fuzz`, since a fuzzer cannot sign
+//! tokens.
 
 use super::{AuthError, Claims, SignedBy, TokenKind, Verifier};
 use crate::{DEV_ISSUER, Jwks, MESH_ISSUER};
 
 impl Verifier {
-    /// The claims of a payload as if the development key had signed it.
+    /// Validates a payload as if it had been signed with the development key.
     ///
     /// # Errors
-    /// As [`Verifier::verify_any`].
+    /// See [`Verifier::verify_any`].
     pub fn claims_of(
         &self,
         payload: &[u8],

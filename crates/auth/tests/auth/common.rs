@@ -1,5 +1,5 @@
-//! A mesh of two tenants with identity providers of their own, and pens to forge with.
-#![allow(dead_code, reason = "each test file uses a part")]
+//! A mesh in which two tenants have their own identity providers, and helpers for forging tokens.
+#![allow(dead_code, reason = "each test file uses only some of the helpers")]
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ pub(crate) fn ed25519(seed: u8) -> EncodingKey {
     EncodingKey::from_ed_der(key.to_pkcs8_der().unwrap().as_bytes())
 }
 
-/// The public half as a JWK.
+/// Returns the public key as a JWK.
 pub(crate) fn public(key: &EncodingKey, algorithm: Algorithm, kid: Option<&str>) -> Value {
     let mut jwk = Jwk::from_encoding_key(key, algorithm).unwrap();
     jwk.common.key_id = kid.map(str::to_owned);
@@ -52,8 +52,8 @@ pub(crate) fn public_ed25519(seed: u8, kid: &str) -> Value {
     json!({"kty": "OKP", "crv": "Ed25519", "kid": kid, "x": data_encoding::BASE64URL_NOPAD.encode(key.as_bytes())})
 }
 
-/// `acme` has an RSA key and a P-256 key at one provider; `duo` has one Ed25519 key at another;
-/// `demo` has none.
+/// The test mesh. `acme` has an RSA key and a P-256 key at one provider, `duo` has an Ed25519 key
+/// at another, and `demo` has no provider.
 pub(crate) struct Mesh {
     pub(crate) verifier: Verifier,
     pub(crate) dev: DevIssuer,
@@ -87,7 +87,7 @@ impl Mesh {
     }
 }
 
-/// Good claims of a user of `acme`.
+/// Returns valid claims for a user of `acme`.
 pub(crate) fn claims() -> Value {
     json!({"iss": ACME, "aud": "hearth", "sub": "ann", "tenant": "acme", "iat": NOW_S - 10, "exp": NOW_S + 600})
 }
@@ -102,13 +102,13 @@ pub(crate) fn sign(header: &Header, claims: &Value, key: &EncodingKey) -> String
     jsonwebtoken::encode(header, claims, key).unwrap()
 }
 
-/// `acme`'s token with these claims.
+/// Signs `claims` with a key of `acme`'s provider.
 pub(crate) fn acme(claims: &Value) -> String {
     sign(&header(Algorithm::ES256, "e"), claims, &p256())
 }
 
-/// Good claims but for one; `null` takes it out.
-pub(crate) fn but(claim: &str, value: Value) -> Value {
+/// Returns valid claims with one claim replaced, or removed if `value` is `null`.
+pub(crate) fn claims_with(claim: &str, value: Value) -> Value {
     let mut claims = claims();
     if value.is_null() {
         claims.as_object_mut().unwrap().remove(claim);
@@ -118,7 +118,7 @@ pub(crate) fn but(claim: &str, value: Value) -> Value {
     claims
 }
 
-/// A token whose header and signature are whatever one likes.
+/// Builds a token with an arbitrary header and signature.
 pub(crate) fn raw(header: &Value, claims: &Value, signature: &[u8]) -> String {
     let part = |bytes: &[u8]| data_encoding::BASE64URL_NOPAD.encode(bytes);
     [part(header.to_string().as_bytes()), part(claims.to_string().as_bytes()), part(signature)]

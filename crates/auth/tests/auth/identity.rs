@@ -1,4 +1,4 @@
-//! Identity tokens: the good ones, and every game that is played with them.
+//! Valid identity tokens, and known attacks on JWT verification.
 
 use crate::common::*;
 use hearth_auth::{AuthError, TokenKind};
@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use wire::ErrorCode;
 
 #[test]
-fn a_token_of_each_algorithm_is_good() {
+fn tokens_of_each_supported_algorithm_are_accepted() {
     let mesh = mesh();
-    let mut duo = but("iss", json!(DUO));
+    let mut duo = claims_with("iss", json!(DUO));
     duo["tenant"] = json!("duo");
     let tokens = [
         sign(&header(Algorithm::RS256, "r"), &claims(), &rsa()),
@@ -28,7 +28,7 @@ fn a_token_of_each_algorithm_is_good() {
 }
 
 #[test]
-fn the_development_key_is_good_for_every_tenant_of_its_mesh_and_no_other() {
+fn the_development_key_is_valid_only_for_the_tenants_of_its_mesh() {
     let mesh = mesh();
     for name in ["demo", "acme", "duo"] {
         let token = mesh.dev.issue(
@@ -52,9 +52,9 @@ fn the_development_key_is_good_for_every_tenant_of_its_mesh_and_no_other() {
 }
 
 #[test]
-fn a_forged_kid_of_the_development_key_is_a_wrong_signature() {
+fn forging_the_development_kid_fails_the_signature_check() {
     let mesh = mesh();
-    let mut claims = but("iss", json!("hearth-dev"));
+    let mut claims = claims_with("iss", json!("hearth-dev"));
     claims["tenant"] = json!("demo");
     let forged =
         sign(&header(Algorithm::EdDSA, &mesh.dev.public_key().kid()), &claims, &ed25519(9));
@@ -62,7 +62,7 @@ fn a_forged_kid_of_the_development_key_is_a_wrong_signature() {
 }
 
 #[test]
-fn alg_none_is_refused_however_it_is_written() {
+fn alg_none_is_rejected_in_any_spelling() {
     let mesh = mesh();
     for alg in ["none", "None", "NONE", "nOnE", ""] {
         for signature in [&b""[..], &[0; 64]] {
@@ -74,7 +74,7 @@ fn alg_none_is_refused_however_it_is_written() {
 }
 
 #[test]
-fn a_public_key_is_no_hmac_secret() {
+fn a_public_key_cannot_be_used_as_an_hmac_secret() {
     let mesh = mesh();
     let jwk = public(&rsa(), Algorithm::RS256, Some("r"));
     let n = data_encoding::BASE64URL_NOPAD.decode(jwk["n"].as_str().unwrap().as_bytes()).unwrap();
@@ -84,7 +84,7 @@ fn a_public_key_is_no_hmac_secret() {
     for secret in secrets {
         for algorithm in [Algorithm::HS256, Algorithm::HS384, Algorithm::HS512] {
             for (kid, iss) in [("r", ACME), ("e", ACME), (dev.kid().as_str(), "hearth-dev")] {
-                let claims = but("iss", json!(iss));
+                let claims = claims_with("iss", json!(iss));
                 let token =
                     sign(&header(algorithm, kid), &claims, &EncodingKey::from_secret(&secret));
                 assert_eq!(mesh.check(&token), Err(AuthError::Algorithm));
@@ -96,12 +96,12 @@ fn a_public_key_is_no_hmac_secret() {
 #[test]
 fn a_key_is_used_with_its_own_algorithm_only() {
     let mesh = mesh();
-    // Signed well, but under the kid of a key of another algorithm.
+    // Correctly signed, but with the `kid` of a key for another algorithm.
     let tokens = [
         sign(&header(Algorithm::RS256, "e"), &claims(), &rsa()),
         sign(&header(Algorithm::ES256, "r"), &claims(), &p256()),
         sign(&header(Algorithm::EdDSA, "r"), &claims(), &ed25519(7)),
-        // The right key in the family's other sizes and paddings.
+        // The right key, with another hash size or padding scheme.
         sign(&header(Algorithm::RS512, "r"), &claims(), &rsa()),
         sign(&header(Algorithm::PS256, "r"), &claims(), &rsa()),
     ];
@@ -111,7 +111,7 @@ fn a_key_is_used_with_its_own_algorithm_only() {
 }
 
 #[test]
-fn an_unknown_or_missing_kid_is_refused() {
+fn an_unknown_or_missing_kid_is_rejected() {
     let mesh = mesh();
     assert_eq!(
         mesh.check(&sign(&header(Algorithm::ES256, "x"), &claims(), &p256())),
@@ -122,22 +122,22 @@ fn an_unknown_or_missing_kid_is_refused() {
     assert_eq!(
         mesh.check(&sign(&nameless, &claims(), &p256())),
         Err(AuthError::Key),
-        "the issuer has two"
+        "the issuer has two keys"
     );
     nameless.alg = Algorithm::EdDSA;
-    let mut duo = but("iss", json!(DUO));
+    let mut duo = claims_with("iss", json!(DUO));
     duo["tenant"] = json!("duo");
-    assert!(mesh.check(&sign(&nameless, &duo, &ed25519(7))).is_ok(), "the issuer has one");
+    assert!(mesh.check(&sign(&nameless, &duo, &ed25519(7))).is_ok(), "the issuer has only one key");
 }
 
 #[test]
-fn a_key_that_the_token_brings_along_counts_for_nothing() {
+fn a_key_supplied_in_the_token_header_is_ignored() {
     let mesh = mesh();
     let brought = public_ed25519(9, "d");
     let mut header = header(Algorithm::EdDSA, "d");
     header.jwk = Some(serde_json::from_value(brought).unwrap());
     header.jku = Some("https://evil.example/jwks".into());
-    let mut duo = but("iss", json!(DUO));
+    let mut duo = claims_with("iss", json!(DUO));
     duo["tenant"] = json!("duo");
     assert_eq!(mesh.check(&sign(&header, &duo, &ed25519(9))), Err(AuthError::Signature));
 }
@@ -147,33 +147,37 @@ fn the_provider_of_one_tenant_cannot_sign_for_another() {
     let mesh = mesh();
     for other in ["duo", "demo", "elsewhere"] {
         assert_eq!(
-            mesh.check(&acme(&but("tenant", json!(other)))),
+            mesh.check(&acme(&claims_with("tenant", json!(other)))),
             Err(AuthError::Issuer),
             "{other}"
         );
     }
     for iss in [DUO, "https://unknown.example", ""] {
-        assert_eq!(mesh.check(&acme(&but("iss", json!(iss)))), Err(AuthError::Issuer), "{iss}");
+        assert_eq!(
+            mesh.check(&acme(&claims_with("iss", json!(iss)))),
+            Err(AuthError::Issuer),
+            "{iss}"
+        );
     }
-    assert_eq!(mesh.check(&acme(&but("iss", json!("hearth-dev")))), Err(AuthError::Key));
+    assert_eq!(mesh.check(&acme(&claims_with("iss", json!("hearth-dev")))), Err(AuthError::Key));
 }
 
 #[test]
-fn the_audience_must_include_us() {
+fn the_audience_must_include_hearth() {
     let mesh = mesh();
-    assert!(mesh.check(&acme(&but("aud", json!(["other", "hearth"])))).is_ok());
+    assert!(mesh.check(&acme(&claims_with("aud", json!(["other", "hearth"])))).is_ok());
     for aud in
         [json!("other"), json!(["other"]), json!([]), json!("Hearth"), json!("hearth-stream")]
     {
-        assert_eq!(mesh.check(&acme(&but("aud", aud))), Err(AuthError::Claim("aud")));
+        assert_eq!(mesh.check(&acme(&claims_with("aud", aud))), Err(AuthError::Claim("aud")));
     }
 }
 
 #[test]
-fn every_claim_must_be_there_and_make_sense() {
+fn required_claims_must_be_present_and_well_formed() {
     let mesh = mesh();
     for claim in ["iss", "aud", "sub", "tenant", "iat", "exp"] {
-        let error = mesh.check(&acme(&but(claim, Value::Null))).unwrap_err();
+        let error = mesh.check(&acme(&claims_with(claim, Value::Null))).unwrap_err();
         assert_eq!(error.code(), ErrorCode::Unauthenticated, "{claim}");
     }
     let wrong = [
@@ -192,44 +196,51 @@ fn every_claim_must_be_there_and_make_sense() {
         ("aud", json!({"a": "hearth"})),
     ];
     for (claim, value) in wrong {
-        let error = mesh.check(&acme(&but(claim, value.clone()))).unwrap_err();
+        let error = mesh.check(&acme(&claims_with(claim, value.clone()))).unwrap_err();
         assert_eq!(error.code(), ErrorCode::Unauthenticated, "{claim} {value}");
     }
     let longest = "é".repeat(64);
-    assert_eq!(mesh.check(&acme(&but("sub", json!(longest)))).unwrap().user, user(&longest));
+    assert_eq!(
+        mesh.check(&acme(&claims_with("sub", json!(longest)))).unwrap().user,
+        user(&longest)
+    );
     assert!(
-        mesh.check(&acme(&but("exp", json!(NOW_S as f64 + 0.5)))).is_ok(),
+        mesh.check(&acme(&claims_with("exp", json!(NOW_S as f64 + 0.5)))).is_ok(),
         "a NumericDate may have a fraction"
     );
 }
 
 #[test]
-fn a_late_token_says_so_only_when_it_was_good_once() {
+fn expiry_is_reported_only_for_otherwise_valid_tokens() {
     let mesh = mesh();
     for late in [NOW_S, NOW_S - 1, 0] {
-        let error = mesh.check(&acme(&but("exp", json!(late)))).unwrap_err();
+        let error = mesh.check(&acme(&claims_with("exp", json!(late)))).unwrap_err();
         assert_eq!((error, error.code()), (AuthError::Expired, ErrorCode::TokenExpired));
     }
-    assert!(mesh.check(&acme(&but("exp", json!(NOW_S + 1)))).is_ok());
-    let mut late = but("exp", json!(NOW_S - 1));
+    assert!(mesh.check(&acme(&claims_with("exp", json!(NOW_S + 1)))).is_ok());
+    let mut late = claims_with("exp", json!(NOW_S - 1));
     let forged = sign(&header(Algorithm::EdDSA, "e"), &late, &ed25519(9));
-    assert_eq!(mesh.check(&forged), Err(AuthError::Algorithm), "a forger learns nothing of time");
+    assert_eq!(
+        mesh.check(&forged),
+        Err(AuthError::Algorithm),
+        "a forged token is rejected before its expiry is checked"
+    );
     late["aud"] = json!("other");
     assert_eq!(mesh.check(&acme(&late)), Err(AuthError::Claim("aud")));
 }
 
 #[test]
-fn a_token_from_the_future_is_refused_beyond_the_skew_of_clocks() {
+fn a_future_token_is_rejected_beyond_the_allowed_clock_skew() {
     let mesh = mesh();
     for claim in ["iat", "nbf"] {
-        assert!(mesh.check(&acme(&but(claim, json!(NOW_S + 60)))).is_ok());
-        let error = mesh.check(&acme(&but(claim, json!(NOW_S + 61)))).unwrap_err();
-        assert_eq!((error, error.code()), (AuthError::NotYet, ErrorCode::Unauthenticated));
+        assert!(mesh.check(&acme(&claims_with(claim, json!(NOW_S + 60)))).is_ok());
+        let error = mesh.check(&acme(&claims_with(claim, json!(NOW_S + 61)))).unwrap_err();
+        assert_eq!((error, error.code()), (AuthError::NotYetValid, ErrorCode::Unauthenticated));
     }
 }
 
 #[test]
-fn headers_that_ask_for_more_than_we_do_are_refused() {
+fn headers_with_unsupported_features_are_rejected() {
     let mesh = mesh();
     let mut critical = header(Algorithm::ES256, "e");
     critical.crit = Some(vec!["b64".into()]);
@@ -248,13 +259,13 @@ fn headers_that_ask_for_more_than_we_do_are_refused() {
 }
 
 #[test]
-fn what_is_no_token_is_refused() {
+fn malformed_tokens_are_rejected() {
     let mesh = mesh();
     assert_eq!(mesh.check(""), Err(AuthError::Missing));
     assert_eq!(mesh.check(&"x".repeat(9 * 1024)), Err(AuthError::TooLong));
     let good = acme(&claims());
     let [header, payload, signature] = good.split('.').collect::<Vec<_>>()[..] else {
-        panic!("three parts")
+        panic!("a JWT has three parts")
     };
     for bad in [
         "..".to_owned(),
@@ -270,7 +281,7 @@ fn what_is_no_token_is_refused() {
     ] {
         assert_eq!(mesh.check(&bad).unwrap_err().code(), ErrorCode::Unauthenticated, "{bad}");
     }
-    // Deeply nested and doubled claims.
+    // Deeply nested JSON in the claims and in the header.
     let nested = "[".repeat(2_000);
     let part = |text: &str| data_encoding::BASE64URL_NOPAD.encode(text.as_bytes());
     assert!(mesh.check(&format!("{header}.{}.{signature}", part(&nested))).is_err());
@@ -282,8 +293,8 @@ fn no_error_quotes_the_token() {
     let mesh = mesh();
     let secret = "very-secret-subject";
     for token in [
-        acme(&but("sub", json!(secret.repeat(20)))),
-        acme(&but("iss", json!(secret))),
+        acme(&claims_with("sub", json!(secret.repeat(20)))),
+        acme(&claims_with("iss", json!(secret))),
         secret.into(),
     ] {
         let error = mesh.check(&token).unwrap_err();
@@ -293,19 +304,19 @@ fn no_error_quotes_the_token() {
 
 proptest! {
     #[test]
-    fn garbage_is_never_a_panic_and_never_good(text in ".{0,200}", parts in proptest::collection::vec("[A-Za-z0-9_-]{0,60}", 0..5)) {
+    fn arbitrary_input_is_rejected_without_a_panic(text in ".{0,200}", parts in proptest::collection::vec("[A-Za-z0-9_-]{0,60}", 0..5)) {
         let mesh = mesh();
         prop_assert!(mesh.verifier.verify_any(&text, NOW_MS).is_err());
         prop_assert!(mesh.verifier.verify_any(&parts.join("."), NOW_MS).is_err());
     }
 
     #[test]
-    fn headers_and_claims_of_any_shape_are_never_a_panic(alg in ".{0,8}", typ in ".{0,20}", iss in ".{0,20}", exp in any::<f64>(), signature in proptest::collection::vec(any::<u8>(), 0..80)) {
+    fn arbitrary_headers_and_claims_never_cause_a_panic(alg in ".{0,8}", typ in ".{0,20}", iss in ".{0,20}", exp in any::<f64>(), signature in proptest::collection::vec(any::<u8>(), 0..80)) {
         let mesh = mesh();
         let algs = [alg.as_str(), "EdDSA", "ES256", "RS256", "HS256"];
         for alg in algs {
             for (kid, iss) in [("e", ACME), ("r", ACME), ("d", DUO), ("x", iss.as_str())] {
-                let mut claims = but("iss", json!(iss));
+                let mut claims = claims_with("iss", json!(iss));
                 claims["exp"] = json!(exp);
                 let token = raw(&json!({"alg": alg, "kid": kid, "typ": "JWT"}), &claims, &signature);
                 prop_assert!(mesh.check(&token).is_err());
@@ -316,7 +327,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bit_of_a_token_can_be_changed(at in any::<proptest::sample::Index>(), to in "[A-Za-z0-9_.-]") {
+    fn changing_any_character_invalidates_a_token(at in any::<proptest::sample::Index>(), to in "[A-Za-z0-9_.-]") {
         let mesh = mesh();
         let good = mesh.dev.issue(&tenant("demo"), &user("ann"), None, 60, NOW_MS);
         let mut bad: Vec<char> = good.chars().collect();

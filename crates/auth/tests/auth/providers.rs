@@ -1,4 +1,4 @@
-//! Tokens as ordinary identity providers make them, and keys that are fetched.
+//! Tokens in the formats of common identity providers, and keys fetched through discovery.
 
 use hearth_auth::{
     AuthError, ClaimMapping, Jwks, StreamKey, TenantIssuer, Verifier, VerifierOptions,
@@ -6,7 +6,7 @@ use hearth_auth::{
 use jsonwebtoken::Algorithm;
 use serde_json::{Value, json};
 
-use crate::common::{ACME, NOW_MS, acme, but, claims, p256, public, tenant, values};
+use crate::common::{ACME, NOW_MS, acme, claims, claims_with, p256, public, tenant, values};
 
 fn keys() -> Jwks {
     let set = json!({"keys": [7, {"kty": "RSA"}, public(&p256(), Algorithm::ES256, Some("e"))]});
@@ -15,7 +15,7 @@ fn keys() -> Jwks {
     keys
 }
 
-/// Tenants of one issuer, whose keys are not fetched yet.
+/// Creates a verifier for tenants that share one issuer, whose keys have not been fetched yet.
 fn verifier(tenants: &[(&str, ClaimMapping)]) -> Verifier {
     let issuers = tenants.iter().map(|(name, mapping)| TenantIssuer {
         tenant: tenant(name),
@@ -32,9 +32,9 @@ fn verifier(tenants: &[(&str, ClaimMapping)]) -> Verifier {
     Verifier::new(options).unwrap()
 }
 
-/// `tenant/user` of a token with these claims beside good ones.
+/// Verifies a token with valid claims plus `more`, and returns `tenant/user`.
 fn who(tenants: &[(&str, ClaimMapping)], more: Value) -> Result<String, AuthError> {
-    let (mut verifier, mut claims) = (verifier(tenants), but("tenant", Value::Null));
+    let (mut verifier, mut claims) = (verifier(tenants), claims_with("tenant", Value::Null));
     verifier.set_fetched(ACME, Some(keys()));
     claims.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     let claims = verifier.verify_identity(&acme(&claims), NOW_MS)?;
@@ -46,13 +46,13 @@ fn requiring(claim: &str, value: &str) -> ClaimMapping {
 }
 
 #[test]
-fn the_issuer_decides_the_tenant_whatever_the_token_says() {
+fn the_issuer_determines_the_tenant_regardless_of_the_tenant_claim() {
     let tenants = [("acme", ClaimMapping::default())];
     assert_eq!(who(&tenants, json!({"tenant": "globex"})).unwrap(), "acme/ann");
 }
 
 #[test]
-fn a_claim_chooses_one_of_the_tenants_of_its_issuer_or_none() {
+fn a_claim_must_select_exactly_one_tenant_of_its_issuer() {
     let tenants = [("acme", requiring("/org/ids", "a")), ("globex", requiring("/org/ids", "g"))];
     let of = |ids| who(&tenants, json!({"org": {"ids": ids}}));
     assert_eq!(of(json!("a")).unwrap(), "acme/ann");
@@ -63,25 +63,25 @@ fn a_claim_chooses_one_of_the_tenants_of_its_issuer_or_none() {
 }
 
 #[test]
-fn another_claim_may_name_the_user() {
+fn the_user_claim_is_configurable() {
     let (user_claim, user_prefix) = ("oid".to_owned(), "entra:".to_owned());
     let tenants = [("acme", ClaimMapping { user_claim, user_prefix, ..requiring("scp", "chat") })];
     assert_eq!(who(&tenants, json!({"oid": "7", "scp": "mail chat"})).unwrap(), "acme/entra:7");
     let nameless = who(&tenants, json!({"oid": "", "scp": "chat"}));
-    assert_eq!(nameless, Err(AuthError::Claim("of the user")));
+    assert_eq!(nameless, Err(AuthError::Claim("identifying the user")));
 }
 
 #[test]
-fn the_client_may_stand_for_the_audience() {
+fn the_client_id_can_replace_the_audience() {
     let mapping = ClaimMapping { recipient: values("azp", "web"), ..ClaimMapping::default() };
     let of = |azp, aud| who(&[("acme", mapping.clone())], json!({"azp": azp, "aud": aud}));
     assert!(of("web", "account").is_ok());
-    assert_eq!(of("other", "hearth"), Err(AuthError::Claim("of the client")));
+    assert_eq!(of("other", "hearth"), Err(AuthError::Claim("identifying the client")));
     assert_eq!(of("web", "web"), Err(AuthError::NoAccessToken));
 }
 
 #[test]
-fn an_id_token_is_refused_although_its_audience_fits() {
+fn an_id_token_is_rejected_even_if_its_audience_matches() {
     let tenants = [("acme", ClaimMapping::default())];
     for (name, value) in [("typ", "ID"), ("token_use", "id"), ("nonce", "n"), ("at_hash", "h")] {
         assert_eq!(who(&tenants, json!({name: value})), Err(AuthError::NoAccessToken), "{name}");
@@ -90,7 +90,7 @@ fn an_id_token_is_refused_although_its_audience_fits() {
 }
 
 #[test]
-fn fetched_keys_outlive_a_reload_and_not_their_withdrawal() {
+fn fetched_keys_survive_a_reload_until_they_are_withdrawn() {
     let (tenants, token) = ([("acme", ClaimMapping::default())], acme(&claims()));
     let (mut first, mut reloaded) = (verifier(&tenants), verifier(&tenants));
     assert_eq!(first.verify_identity(&token, NOW_MS), Err(AuthError::KeysUnavailable));

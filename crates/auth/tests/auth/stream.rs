@@ -1,4 +1,4 @@
-//! Stream tokens: what they are good for, for how long, and that neither kind passes for the other.
+//! Stream tokens: their scope, their lifetime, and their separation from identity tokens.
 
 use crate::common::*;
 use hearth_auth::{AuthError, StreamKey, TokenKind};
@@ -15,7 +15,7 @@ fn identity(mesh: &Mesh, bound_to: Option<&DeviceId>, ttl_s: u64) -> hearth_auth
 }
 
 #[test]
-fn a_stream_token_opens_a_stream_for_its_user_and_device_and_nothing_else() {
+fn a_stream_token_only_opens_a_stream_for_its_user_and_device() {
     let mesh = mesh();
     let claims = identity(&mesh, None, 3600);
     let issued = mesh.verifier.issue_stream(&claims, Some(device("phone")), 60, NOW_MS).unwrap();
@@ -28,7 +28,7 @@ fn a_stream_token_opens_a_stream_for_its_user_and_device_and_nothing_else() {
     assert_eq!(stream.kind, TokenKind::Stream);
     assert_eq!(
         stream.session_exp_ms, claims.exp_ms,
-        "the session may outlive the token, not the identity"
+        "the session may outlive the stream token, but not the identity token"
     );
     let refused = mesh.verifier.verify_identity(&issued.token, NOW_MS).unwrap_err();
     assert_eq!((refused, refused.code()), (AuthError::StreamOnly, ErrorCode::Forbidden));
@@ -43,7 +43,7 @@ fn an_identity_token_opens_a_stream_too() {
 }
 
 #[test]
-fn a_stream_token_lives_a_minute_at_most_and_not_beyond_its_identity_token() {
+fn a_stream_token_expires_within_a_minute_and_no_later_than_its_identity_token() {
     let mesh = mesh();
     let long = identity(&mesh, None, 3600);
     assert_eq!(
@@ -87,7 +87,7 @@ fn a_stream_token_cannot_be_renewed_with_itself() {
 }
 
 #[test]
-fn neither_kind_passes_for_the_other() {
+fn stream_and_identity_tokens_are_not_interchangeable() {
     let mesh = mesh();
     let stream_kid = StreamKey::from_seed([2; 32]).public_key().kid();
     let dev_kid = mesh.dev.public_key().kid();
@@ -97,7 +97,7 @@ fn neither_kind_passes_for_the_other() {
     let payload: serde_json::Value = serde_json::from_slice(&payload).unwrap();
     let vouching = payload["signed_by"].as_u64().unwrap();
     let sign_as = |typ: &str, kid: &str, iss: &str, aud: &str, key_seed: u8| {
-        let mut claims = but("iss", json!(iss));
+        let mut claims = claims_with("iss", json!(iss));
         claims["aud"] = json!(aud);
         claims["tenant"] = json!("demo");
         claims["signed_by"] = json!(vouching);
@@ -107,21 +107,22 @@ fn neither_kind_passes_for_the_other() {
         mesh.verifier.verify_any(&sign(&header, &claims, &ed25519(key_seed)), NOW_MS)
     };
     const STREAM: &str = "hearth-stream+jwt";
-    // With all four of its own, each is good: the tests below change one or more of them.
+    // Each kind is valid with its own type, key, issuer and audience. The cases below change one or
+    // more of these.
     assert!(sign_as(STREAM, &stream_kid, "hearth-mesh", "hearth-stream", 2).is_ok());
     assert!(sign_as("JWT", &dev_kid, "hearth-dev", "hearth", 1).is_ok());
-    // The development key writes a stream token.
+    // Stream tokens signed with the development key.
     assert_eq!(sign_as(STREAM, &dev_kid, "hearth-mesh", "hearth-stream", 1), Err(AuthError::Key));
     assert_eq!(
         sign_as(STREAM, &stream_kid, "hearth-mesh", "hearth-stream", 1),
         Err(AuthError::Signature)
     );
     assert_eq!(sign_as(STREAM, &dev_kid, "hearth-dev", "hearth", 1), Err(AuthError::Issuer));
-    // The stream key writes an identity token.
+    // Identity tokens signed with the stream key.
     assert_eq!(sign_as("JWT", &stream_kid, "hearth-dev", "hearth", 2), Err(AuthError::Key));
     assert_eq!(sign_as("JWT", &dev_kid, "hearth-dev", "hearth", 2), Err(AuthError::Signature));
     assert_eq!(sign_as("JWT", &stream_kid, "hearth-mesh", "hearth", 2), Err(AuthError::Issuer));
-    // The right key and type, the other's audience.
+    // The right key and type, but the audience of the other kind.
     assert_eq!(
         sign_as(STREAM, &stream_kid, "hearth-mesh", "hearth", 2),
         Err(AuthError::Claim("aud"))
@@ -133,7 +134,7 @@ fn neither_kind_passes_for_the_other() {
 }
 
 #[test]
-fn a_stream_token_of_another_mesh_is_refused() {
+fn a_stream_token_from_another_mesh_is_rejected() {
     let here = mesh();
     let claims = identity(&here, None, 600);
     let there = hearth_auth::Verifier::new(hearth_auth::VerifierOptions {
@@ -149,13 +150,13 @@ fn a_stream_token_of_another_mesh_is_refused() {
     assert_eq!(
         there.verify_any(&token, NOW_MS),
         Err(AuthError::Issuer),
-        "it has no development key"
+        "the other mesh has no development key"
     );
 }
 
 #[test]
-fn a_session_end_in_an_identity_token_means_nothing() {
+fn session_exp_in_an_identity_token_is_ignored() {
     let mesh = mesh();
-    let token = acme(&but("session_exp", json!(NOW_S + 1_000_000)));
+    let token = acme(&claims_with("session_exp", json!(NOW_S + 1_000_000)));
     assert_eq!(mesh.check(&token).unwrap().session_exp_ms, NOW_MS + 600_000);
 }

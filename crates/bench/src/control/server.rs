@@ -1,12 +1,12 @@
-//! The least that a server could do for the same frames: one thread on epoll, no runtime, no token,
-//! no members, no order.
+//! The bare server: the minimum work needed to handle the same frames as Hearth. It is one thread
+//! on epoll, with no async runtime, authentication, membership or ordering.
 //!
-//! | frame | what it does | the control for |
+//! | frame | behaviour | control for |
 //! |---|---|---|
-//! | an upgrade | accepts, with TLS if asked, and says `hello` | storm, idle |
-//! | `message.send` | appends all that have come to one file, one `fdatasync`, acks | throughput |
-//! | `message.send` to [`EVERYBODY`] | one write to every socket; no disk | fanout |
-//! | any other | answers at once | storm, idle |
+//! | WebSocket upgrade | accepts, with TLS if enabled, and sends `hello` | storm, idle |
+//! | `message.send` | appends the pending batch to one file, calls `fdatasync` once, acks | throughput |
+//! | `message.send` to [`EVERYBODY`] | writes once to every socket, without disk I/O | fanout |
+//! | any other | responds immediately | storm, idle |
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
@@ -28,11 +28,11 @@ use tokio_tungstenite::tungstenite::{self, Message, WebSocket, accept_with_confi
 use super::super::load::BODY;
 use super::super::sessions::{Frame, READ_BUFFER_BYTES};
 
-/// The conversation in which every session is.
+/// ID of the conversation that includes every session.
 pub(crate) const EVERYBODY: &str = "everybody";
-/// Pads an event to the length of a `message.new` of Hearth.
+/// Padding that makes an event as long as Hearth's `message.new`.
 const ENVELOPE_BYTES: usize = 250;
-/// As an edge's.
+/// The same listen backlog as an edge.
 const BACKLOG: i32 = 4_096;
 const LISTENER: Token = Token(usize::MAX - 1);
 const STDIN: Token = Token(usize::MAX - 2);
@@ -47,11 +47,11 @@ pub(crate) struct Options {
     tls: bool,
 }
 
-/// Its first line.
+/// The first line that the server prints, once it is listening.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Ready {
     pub(super) url: String,
-    /// PEM; it vouches for itself.
+    /// The self-signed certificate, in PEM format.
     pub(super) certificate: Option<String>,
 }
 
@@ -72,12 +72,12 @@ struct Server {
     tls: Option<Arc<ServerConfig>>,
     connections: Vec<Connection>,
     log: File,
-    /// What waits for the next sync: its bytes, and the acks by connection.
+    /// Bytes to write at the next sync. `acks` holds the matching acks and their connections.
     batch: Vec<u8>,
     acks: Vec<(usize, Message)>,
 }
 
-/// Serves until its stdin closes.
+/// Runs the server until stdin closes.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None)?;
     socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
@@ -109,8 +109,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     }
 }
 
-/// P-256, as the certificate of a local edge.
-/// With its certificate, as PEM.
+/// Returns a TLS configuration and its self-signed certificate in PEM format. The key is P-256,
+/// like that of a local edge.
 pub(crate) fn self_signed() -> anyhow::Result<(Arc<ServerConfig>, String)> {
     let made = rcgen::generate_simple_self_signed([Ipv4Addr::LOCALHOST.to_string()])?;
     let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
@@ -154,7 +154,7 @@ impl Server {
                 Ok(Message::Text(text)) => self.answer(at, &text),
                 Ok(_) => {}
                 Err(tungstenite::Error::Io(error)) if error.kind() == ErrorKind::WouldBlock => {
-                    // The rest of a write that found the socket full; a failure shows in a read.
+                    // Finish any write that found the socket full. The next read reports a failure.
                     let _ = socket.flush();
                     return;
                 }
@@ -198,7 +198,7 @@ impl Server {
 impl Connection {
     fn send(&mut self, message: Message) {
         if let Self::Open(socket) = self {
-            // What does not fit waits in the socket's buffer; a failure shows in the next read.
+            // Data that does not fit is buffered by the WebSocket. The next read reports a failure.
             let _ = socket.send(message);
         }
     }

@@ -1,34 +1,36 @@
-//! What was sent, acknowledged and seen, by whom; and whether anything still moves.
+//! Records which client sent, acknowledged and received each message, and detects stalls.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use checker::{Checker, Observed};
 use client::Ack;
 use hdrhistogram::Histogram;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use wire::client::event::MessagePayload;
 use wire::{ConversationId, Epoch};
 
 use super::plan::{Plan, Send};
 
-/// Longest wait that is told apart, microseconds.
+/// Largest latency that the histograms can distinguish, in microseconds.
 const HOUR_US: u64 = 3_600_000_000;
-/// Troubles kept in words.
-const TROUBLES_MAX: usize = 20;
+/// Maximum number of error descriptions to keep.
+const ERRORS_MAX: usize = 20;
 
 pub(super) struct Ledger {
     plan: Arc<Plan>,
     quiet_timeout: Duration,
     watchers: usize,
     began: Mutex<Instant>,
-    /// When each message was handed to its client, microseconds after the start; 0 before.
+    /// Time at which each message was passed to its client, in microseconds since the start. 0 if
+    /// it has not been sent.
     sent_us: Vec<AtomicU64>,
     /// The highest acknowledged seq of each file.
     heads: Vec<AtomicU64>,
-    /// The last seq each watcher saw of each file.
+    /// The highest seq that each watcher has received for each file.
     seen: Vec<Vec<AtomicU64>>,
     acked: AtomicU64,
     delivered: AtomicU64,
@@ -45,7 +47,7 @@ struct Inner {
     troubles: Vec<String>,
 }
 
-/// How far it is.
+/// A snapshot of the replay's progress.
 pub(super) struct Snapshot {
     pub(super) planned: u64,
     pub(super) acked: u64,
@@ -58,12 +60,12 @@ pub(super) struct Snapshot {
 impl fmt::Display for Snapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { planned, delivered, watchers, reconnects, still_s, .. } = self;
-        write!(f, "{delivered}/{} seen by {watchers} watchers", planned * watchers)?;
+        write!(f, "{delivered}/{} received by {watchers} watchers", planned * watchers)?;
         if *reconnects > 0 {
             write!(f, ", {reconnects} reconnects")?;
         }
         if *still_s >= 2 {
-            write!(f, ", waiting for {still_s} s")?;
+            write!(f, ", no progress for {still_s} s")?;
         }
         Ok(())
     }
@@ -72,8 +74,10 @@ impl fmt::Display for Snapshot {
 impl Ledger {
     pub(super) fn new(plan: Arc<Plan>, watchers: usize, quiet_timeout: Duration) -> Self {
         let zeros = |n: usize| (0..n).map(|_| AtomicU64::new(0)).collect::<Vec<_>>();
-        let histogram =
-            || Histogram::new_with_bounds(1, HOUR_US, 3).expect("three digits are a precision");
+        let histogram = || {
+            Histogram::new_with_bounds(1, HOUR_US, 3)
+                .expect("three significant digits are a valid precision")
+        };
         Self {
             quiet_timeout,
             watchers,
@@ -97,17 +101,17 @@ impl Ledger {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
-    /// The clock starts.
+    /// Starts the clock.
     pub(super) fn begin(&self) {
-        *self.began.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *self.began.lock() = Instant::now();
         self.moved_us.store(0, Relaxed);
     }
 
     pub(super) fn began(&self) -> Instant {
-        *self.began.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.began.lock()
     }
 
     pub(super) fn elapsed(&self) -> Duration {
@@ -126,10 +130,11 @@ impl Ledger {
         self.moved_us.store(self.now_us(), Relaxed);
     }
 
-    /// An author hands this to their client now, as the next of this lane.
+    /// Records that message `n` is being passed to its author's client as the next message of
+    /// `lane`.
     pub(super) fn sending(&self, n: usize, lane: u64) {
         let send = &self.plan.sends[n];
-        // From quiet to busy: the quiet timeout starts here.
+        // The first message in flight starts the stall timeout.
         if self.in_flight.fetch_add(1, Relaxed) == 0 {
             self.moved();
         }
@@ -143,7 +148,7 @@ impl Ledger {
         self.sent_us[n].store(self.now_us().max(1), Relaxed);
     }
 
-    /// It was acknowledged.
+    /// Records that message `n` was acknowledged.
     pub(super) fn acked(&self, n: usize, ack: &Ack) {
         let send = &self.plan.sends[n];
         let took = self.now_us().saturating_sub(self.sent_us[n].load(Relaxed));
@@ -160,17 +165,17 @@ impl Ledger {
         self.moved();
     }
 
-    /// It will not be.
+    /// Records that message `n` failed permanently.
     pub(super) fn refused(&self, n: usize, why: &client::SendError) {
         let Send { author, file, .. } = &self.plan.sends[n];
         self.in_flight.fetch_sub(1, Relaxed);
         self.trouble(format!("{author} in {}: {why}", self.plan.files[*file].file));
     }
 
-    /// Something worth telling, if the run fails.
+    /// Records an error to report if the run fails.
     pub(super) fn trouble(&self, what: String) {
         let mut inner = self.lock();
-        if inner.troubles.len() < TROUBLES_MAX {
+        if inner.troubles.len() < ERRORS_MAX {
             inner.troubles.push(what);
         }
     }
@@ -179,7 +184,7 @@ impl Ledger {
         self.reconnects.fetch_add(1, Relaxed);
     }
 
-    /// A watcher was shown a message live.
+    /// Records that a watcher received a message live.
     pub(super) fn seen(
         &self,
         watcher: usize,
@@ -199,7 +204,7 @@ impl Ledger {
         self.moved();
     }
 
-    /// Someone was shown a message, live or in history.
+    /// Records that an observer received a message, live or from history.
     pub(super) fn observe(
         &self,
         observer: &str,
@@ -208,7 +213,7 @@ impl Ledger {
     ) {
         let Some(observed) = Observed::of_payload(message) else {
             self.trouble(format!(
-                "{observer}: message {} of {conversation} has no good id",
+                "{observer}: message {} of {conversation} has an invalid ID",
                 message.seq
             ));
             return;
@@ -220,7 +225,7 @@ impl Ledger {
         self.plan.files.iter().position(|file| file.conversation == Some(conversation))
     }
 
-    /// The files of which this watcher has not seen everything that was acknowledged.
+    /// Returns the files with acknowledged messages that this watcher has not received.
     pub(super) fn missing(&self, watcher: usize) -> Vec<usize> {
         let behind = |file: &usize| {
             self.seen[watcher][*file].load(Relaxed) < self.heads[*file].load(Relaxed)
@@ -228,7 +233,8 @@ impl Ledger {
         (0..self.plan.files.len()).filter(behind).collect()
     }
 
-    /// How long nothing was acknowledged or seen although something should be.
+    /// Returns the time since the last ack or delivery, counting only time during which one was
+    /// expected.
     pub(super) fn still(&self) -> Duration {
         let waiting = self.in_flight.load(Relaxed) > 0
             || (0..self.watchers).any(|n| !self.missing(n).is_empty());
@@ -238,7 +244,7 @@ impl Ledger {
         Duration::from_micros(self.now_us().saturating_sub(self.moved_us.load(Relaxed)))
     }
 
-    /// Returns when nothing has moved for the quiet timeout. Cancel safe.
+    /// Returns an error once there has been no progress for `quiet_timeout`. Cancel safe.
     pub(super) async fn stuck(&self) -> anyhow::Error {
         while self.still() < self.quiet_timeout {
             tokio::time::sleep(Duration::from_millis(250)).await;
@@ -248,10 +254,10 @@ impl Ledger {
             .lock()
             .troubles
             .last()
-            .map(|why| format!("; last trouble: {why}"))
+            .map(|why| format!("; last error: {why}"))
             .unwrap_or_default();
         anyhow::anyhow!(
-            "nothing moved for {} s: {acked} of {planned} messages are acknowledged{trouble}",
+            "no progress for {} s: {acked} of {planned} messages acknowledged{trouble}",
             self.quiet_timeout.as_secs()
         )
     }
@@ -267,8 +273,8 @@ impl Ledger {
         }
     }
 
-    /// These observers should have seen everything of these conversations. What was found, now that
-    /// all is told.
+    /// Returns the checker's findings, given that `observers` should have received every message of
+    /// every conversation. Call this after all observations are recorded.
     pub(super) fn report(&self, observers: &[String]) -> checker::Report {
         let mut inner = self.lock();
         for conversation in self.plan.files.iter().filter_map(|file| file.conversation) {
@@ -279,8 +285,8 @@ impl Ledger {
         inner.checker.report()
     }
 
-    /// Milliseconds from send to ack, and from send to each watcher: (median, 99th percentile) of
-    /// each.
+    /// Returns (p50, p99) in milliseconds for the time from send to ack, and for the time from send
+    /// to each watcher.
     pub(super) fn latencies_ms(&self) -> [(f64, f64); 2] {
         let inner = self.lock();
         [&inner.ack_us, &inner.deliver_us].map(|histogram| {

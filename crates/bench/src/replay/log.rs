@@ -1,41 +1,40 @@
-//! IRC logs: `[HH:MM] <nick> text`, and what stands between.
+//! Parser for IRC logs: `[HH:MM] <nick> text` messages, and the events and actions between them.
 
 use std::path::Path;
 
 use wire::{UserId, limits};
 
-/// One file.
+/// A parsed log file.
 #[derive(Debug)]
 pub struct Log {
-    /// As it was named on the command line.
+    /// The file name as given on the command line.
     pub file: String,
-    /// Its messages, in order; at least one.
+    /// The messages, in order. There is at least one.
     pub lines: Vec<Line>,
-    /// What is no message.
+    /// Counts of the lines that are not messages.
     pub skipped: Skipped,
 }
 
-/// One message.
+/// A message in a log.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Line {
-    /// Line in the file, from 1.
+    /// Line number in the file, starting at 1.
     pub number: usize,
-    /// Minutes since midnight before the first message; grows past midnight.
+    /// Minutes since the midnight before the first message. Keeps increasing on later days.
     pub minute: u64,
-    /// Who.
     pub author: UserId,
-    /// What, byte for byte.
+    /// The message text, unmodified.
     pub text: String,
 }
 
-/// Lines that were not sent, by reason.
+/// Counts of skipped lines, by reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Skipped {
-    /// `=== nick has joined`.
+    /// Lines such as `=== nick has joined`.
     pub events: u64,
-    /// ` * nick waves`.
+    /// Lines such as ` * nick waves`.
     pub actions: u64,
-    /// A nick and no text.
+    /// Lines with a nick but no text.
     pub empty: u64,
 }
 
@@ -48,7 +47,7 @@ impl std::ops::AddAssign for Skipped {
 }
 
 const DAY: u64 = 24 * 60;
-/// What the lines of events begin with, in the logs of common clients and bouncers.
+/// Prefixes of event lines in the logs of common clients and bouncers.
 const EVENTS: [&str; 4] = ["===", "---", "***", "-!-"];
 
 enum Parsed<'a> {
@@ -59,37 +58,39 @@ enum Parsed<'a> {
     Blank,
 }
 
-/// Why a line is refused.
+/// The reason that a line is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum Unreadable {
     #[error("is not `[HH:MM] <nick> text`")]
     Form,
-    #[error("has a nick that is no user id: it is too long or has control characters")]
+    #[error(
+        "has a nick that is not a valid user ID: it is too long or contains control characters"
+    )]
     Nick,
-    #[error("is longer than a message may be, {} bytes", limits::BODY_BYTES)]
+    #[error("is longer than the message limit of {} bytes", limits::BODY_BYTES)]
     Length,
 }
 
 impl Log {
-    /// Reads a file.
+    /// Reads and parses a log file.
     ///
     /// # Errors
-    /// When it is missing, unreadable, not UTF-8, has a line that is not understood, or holds no
-    /// message.
+    /// Fails if the file is missing, unreadable or not UTF-8, has an invalid line, or contains no
+    /// messages.
     pub fn read(file: &Path) -> anyhow::Result<Self> {
         let text = cli_io::text::read(file)?;
         let log = Self::parse(file.display().to_string(), &text)?;
         if log.lines.is_empty() {
             anyhow::bail!(
-                "{}: no message in it; lines like `[12:30] <nick> text` are wanted",
+                "{}: no messages found; expected lines like `[12:30] <nick> text`",
                 log.file
             );
         }
         Ok(log)
     }
 
-    /// A line that is left out would be a message lost without a word: all of them are named before
-    /// anything is sent.
+    /// Parses a log. Skipping an invalid line would silently lose a message, so invalid lines are
+    /// reported before anything is sent.
     pub fn parse(file: String, text: &str) -> anyhow::Result<Self> {
         let mut log = Self { file, lines: Vec::new(), skipped: Skipped::default() };
         let (mut midnight, mut last) = (0, 0);
@@ -97,7 +98,7 @@ impl Log {
         for (line, number) in text.lines().zip(1..) {
             match parse(line) {
                 Ok(Parsed::Message { minute, author, text }) => {
-                    // Far back is past midnight; a little back is a clock that was set.
+                    // A large step back in time means a new day. A small one is a clock adjustment.
                     if midnight + minute + DAY / 2 < last {
                         midnight += DAY;
                     }
@@ -137,8 +138,8 @@ fn parse(line: &str) -> Result<Parsed<'_>, Unreadable> {
     if rest.trim_start().starts_with("* ") {
         return Ok(Parsed::Action);
     }
-    let said = rest.strip_prefix('<').and_then(|rest| rest.split_once('>'));
-    let (nick, text) = said.ok_or(Unreadable::Form)?;
+    let nick_and_text = rest.strip_prefix('<').and_then(|rest| rest.split_once('>'));
+    let (nick, text) = nick_and_text.ok_or(Unreadable::Form)?;
     let author = UserId::new(nick).map_err(|_| Unreadable::Nick)?;
     match text.strip_prefix(' ') {
         Some("") => Ok(Parsed::Empty),
@@ -149,7 +150,8 @@ fn parse(line: &str) -> Result<Parsed<'_>, Unreadable> {
     }
 }
 
-/// `[HH:MM] ` or `[HH:MM:SS] `, and what follows.
+/// Parses a `[HH:MM] ` or `[HH:MM:SS] ` prefix. Returns the minute of the day and the rest of the
+/// line.
 fn clock(line: &str) -> Option<(u64, &str)> {
     let (clock, rest) = line.strip_prefix('[')?.split_once("] ")?;
     let number = |text: &str, below: u64| {
@@ -173,7 +175,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_read_and_every_line_is_accounted_for(text in "(\\[[0-9]{2}:[0-9]{2}\\] <?[a-z|]{0,3}>? .{0,5}\n|.{0,9}\n|=== x\n){0,20}") {
+        fn every_line_of_arbitrary_text_is_accounted_for(text in "(\\[[0-9]{2}:[0-9]{2}\\] <?[a-z|]{0,3}>? .{0,5}\n|.{0,9}\n|=== x\n){0,20}") {
             let good: String =
                 text.lines().filter(|line| parse(line).is_ok()).map(|line| format!("{line}\n")).collect();
             prop_assert_eq!(Log::parse("x".into(), &text).is_ok(), good.lines().eq(text.lines()));
@@ -195,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_taken_byte_for_byte() {
+    fn message_text_is_preserved_byte_for_byte() {
         let text = "[12:18] <|trey|> usual, quite stable though  :)\n[12:24] <a^b`c>  /dev/hdb1  <x> \n[12:24] <ü> ☃\n";
         let message = |who: &str, what: &str, minute| (who.to_owned(), what.to_owned(), minute);
         assert_eq!(
@@ -209,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_counted() {
+    fn lines_that_are_not_messages_are_counted() {
         let text = "--- Log opened\r\n=== nick [host] has joined #ubuntu\r\n[10:00]  * nick waves\r\n[12:15] <opteron>\r\n\
                     [12:15:07] *** Quits: nick\r\n[12:15] <delta> \r\n\r\n[09:59:60] <a> b\r\n";
         let log = Log::parse("x".into(), text).unwrap();
@@ -218,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_not_understood_is_refused_with_its_number() {
+    fn an_invalid_line_is_rejected_with_its_line_number() {
         let long = format!("[10:00] <a> {}", "x".repeat(limits::BODY_BYTES + 1));
         for (line, why) in [
             ("[24:00] <a> b", "line 2 is not"),
@@ -239,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn time_goes_on_past_midnight_and_never_back() {
+    fn time_continues_past_midnight_and_never_decreases() {
         let minutes: Vec<_> =
             lines("[23:58] <a> x\n[23:57] <a> x\n[00:01] <a> x\n[00:00] <a> x\n[12:30] <a> x\n[00:10] <a> x")
                 .into_iter()
@@ -253,12 +255,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("empty.txt");
         std::fs::write(&file, "").unwrap();
-        assert!(Log::read(&file).unwrap_err().to_string().contains("no message in it"));
+        assert!(Log::read(&file).unwrap_err().to_string().contains("no messages found"));
     }
 
     #[test]
     #[ignore = "soak: irc-logs"]
-    fn real_logs_are_read_whole() {
+    fn real_logs_are_parsed_completely() {
         let Some(folder) = std::env::var_os("HEARTH_IRC_LOGS").map(std::path::PathBuf::from) else {
             return eprintln!("SKIPPED: set HEARTH_IRC_LOGS to a directory of IRC logs");
         };

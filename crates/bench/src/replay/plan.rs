@@ -1,4 +1,4 @@
-//! Who says what, when, and under which id. Pure but for the id of the run.
+//! Assigns each message a sender, a send time and an ID. Pure, except for generating the run ID.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
@@ -8,61 +8,62 @@ use wire::{ClientMsgId, ConversationId, MessageId, UserId, limits};
 
 use super::log::{Line, Log, Skipped};
 
-/// Everything that will be said.
+/// All messages to send, with their groups and authors.
 pub(super) struct Plan {
-    /// A member of every group, who says nothing and reads everything.
+    /// A member of every group who receives all messages and sends none.
     pub(super) observer: UserId,
     pub(super) files: Vec<PlannedFile>,
     /// All messages of all files.
     pub(super) sends: Vec<Send>,
-    /// In the order in which they first speak.
+    /// Ordered by their first message.
     pub(super) authors: Vec<Author>,
     pub(super) skipped: Skipped,
     by_message: HashMap<String, usize>,
 }
 
-/// One file, one group.
+/// A log file and its group.
 pub(super) struct PlannedFile {
-    /// As it was named on the command line.
+    /// The file name as given on the command line.
     pub(super) file: String,
-    /// The name of its group.
+    /// The group name.
     pub(super) name: String,
-    /// Who speaks in it.
+    /// The users with messages in this file.
     pub(super) authors: BTreeSet<UserId>,
-    /// Once the stage is set.
+    /// Set once the group has been created.
     pub(super) conversation: Option<ConversationId>,
 }
 
-/// One message.
+/// A message to send.
 pub(super) struct Send {
-    /// Which file.
+    /// Index into [`Plan::files`].
     pub(super) file: usize,
     pub(super) author: UserId,
     pub(super) text: String,
-    /// The same for every retry.
+    /// The idempotency key, reused for every retry.
     pub(super) id: ClientMsgId,
-    /// After the start; zero without a speed.
+    /// Send time relative to the start. Zero without `--speed`.
     pub(super) due: Duration,
 }
 
-/// One user and their lines.
+/// A user and their messages.
 pub(super) struct Author {
     pub(super) user: UserId,
-    /// For each file in which they speak, their lines in order, as places in [`Plan::sends`].
+    /// One lane per file in which the user has messages. A lane lists those messages in order, as
+    /// indices into [`Plan::sends`].
     pub(super) lanes: Vec<Vec<usize>>,
-    /// When they first speak.
+    /// Send time of the user's first message.
     pub(super) due: Duration,
 }
 
 impl Plan {
-    /// With a speed, a line comes as many minutes after the first as in the log, divided by it;
-    /// lines of one minute are spread over it.
+    /// Builds the plan. With `speed`, a message's send time is its offset from the first message in
+    /// the log divided by `speed`. Messages from the same minute are spread across that minute.
     ///
     /// # Errors
-    /// When the operating system has no random numbers.
+    /// Fails if the operating system cannot provide random numbers.
     pub(super) fn new(logs: Vec<Log>, speed: Option<f64>) -> anyhow::Result<Self> {
-        let run =
-            getrandom::u64().map_err(|error| anyhow::anyhow!("no random numbers: {error}"))?;
+        let run = getrandom::u64()
+            .map_err(|error| anyhow::anyhow!("failed to generate a random run ID: {error}"))?;
         Self::with_run(logs, speed, run)
     }
 
@@ -87,7 +88,7 @@ impl Plan {
         Ok(Self { observer, files, sends, authors, skipped, by_message: HashMap::new() })
     }
 
-    /// Once every file has its conversation: what every message will be called.
+    /// Derives the ID of every message. Call this once every file has its conversation.
     pub(super) fn name_messages(&mut self) {
         let ids = self.sends.iter().enumerate().filter_map(|(n, send)| {
             let conversation = self.files[send.file].conversation?;
@@ -96,12 +97,12 @@ impl Plan {
         self.by_message = ids.collect();
     }
 
-    /// The conversation of a message.
+    /// Returns the conversation to which a message is sent.
     pub(super) fn conversation(&self, send: &Send) -> ConversationId {
-        self.files[send.file].conversation.expect("the stage is set before anyone speaks")
+        self.files[send.file].conversation.expect("groups are created before any message is sent")
     }
 
-    /// Which of the sends a message is.
+    /// Returns the index in [`Plan::sends`] of the message with this ID.
     pub(super) fn send_of(&self, message_id: &str) -> Option<usize> {
         self.by_message.get(message_id).copied()
     }
@@ -124,7 +125,7 @@ fn dues(lines: &[Line], speed: Option<f64>) -> Vec<Duration> {
 
 fn authors(sends: &[Send], files: usize) -> Vec<Author> {
     let mut order: Vec<_> = (0..sends.len()).collect();
-    // Without a speed all are due at once: then files take turns, line by line.
+    // Without `--speed`, all messages are due at once, so interleave the files line by line.
     let mut places = vec![0; files];
     let turn: Vec<usize> = sends
         .iter()
@@ -151,7 +152,7 @@ fn authors(sends: &[Send], files: usize) -> Vec<Author> {
         .collect()
 }
 
-/// `observer`, unless an author is called so.
+/// Returns the user ID `observer`, with a numeric suffix if an author already has that name.
 fn observer(files: &[PlannedFile]) -> anyhow::Result<UserId> {
     let taken = |name: &UserId| files.iter().any(|file| file.authors.contains(name));
     let first = UserId::new("observer")?;
@@ -164,7 +165,7 @@ fn observer(files: &[PlannedFile]) -> anyhow::Result<UserId> {
             return Ok(name);
         }
     }
-    unreachable!("there are fewer authors than numbers")
+    unreachable!("the number of authors is finite")
 }
 
 fn group_name(file: &str) -> String {
@@ -198,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn every_author_has_his_lines_in_order_by_file() {
+    fn each_authors_messages_are_ordered_and_grouped_by_file() {
         let logs = vec![
             log("a.raw.txt", &[(5, "ann"), (5, "bob"), (6, "ann")]),
             log("b", &[(1, "cid"), (2, "ann")]),
@@ -214,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn with_a_speed_the_minutes_shrink_and_their_lines_are_spread() {
+    fn speed_compresses_time_and_spreads_messages_within_a_minute() {
         let logs = vec![log("a", &[(60, "ann"), (61, "bob"), (61, "ann"), (63, "ann")])];
         let plan = Plan::with_run(logs, Some(60.0), 7).unwrap();
         let dues: Vec<_> = plan.sends.iter().map(|send| send.due.as_secs_f64()).collect();
@@ -223,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn an_author_called_observer_keeps_his_name() {
+    fn an_author_named_observer_keeps_that_name() {
         let logs = vec![log("a", &[(0, "observer"), (0, "observer-2")])];
         assert_eq!(Plan::with_run(logs, None, 7).unwrap().observer.as_str(), "observer-3");
     }

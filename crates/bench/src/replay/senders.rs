@@ -1,4 +1,4 @@
-//! Clients that say the lines: one for each author, at the edges of one region or another.
+//! The sending clients: one per author, spread across the regions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,15 +14,16 @@ use wire::client::MessageContent;
 use super::ledger::Ledger;
 use super::plan::Plan;
 
-/// Most authors that are connected at once: descriptors are shared with the mesh's own limits.
+/// Maximum number of authors connected at the same time. The mesh on this machine also needs file
+/// descriptors.
 const CONNECTED_MAX: usize = 256;
-/// An author connects so long before their first line is due.
-const EARLY: Duration = Duration::from_secs(2);
+/// An author connects this long before their first message is due.
+const CONNECT_AHEAD: Duration = Duration::from_secs(2);
 
-/// Says everything; returns when all of it is acknowledged or refused for good.
+/// Sends all messages. Returns when each has been acknowledged or permanently rejected.
 ///
 /// # Errors
-/// When a client is shut out of the mesh.
+/// Fails if the mesh closes a client permanently.
 pub(super) async fn play(
     access: &Access,
     plan: &Arc<Plan>,
@@ -36,7 +37,7 @@ pub(super) async fn play(
         let region = &regions[n % regions.len()];
         let options =
             client::Options { read: Read::Acks, ..access.options(&author.user, None, region) };
-        sleep_until(ledger.began() + author.due.saturating_sub(EARLY)).await;
+        sleep_until(ledger.began() + author.due.saturating_sub(CONNECT_AHEAD)).await;
         let seat = seat.acquire_owned().await?;
         let (plan, ledger) = (plan.clone(), ledger.clone());
         playing.spawn(async move {
@@ -73,7 +74,7 @@ async fn author_plays(
                 ledger.trouble(format!("{}: {why}", author.user));
             }
         }
-        // The client has ended: its sends say why.
+        // The client has closed. Its sends report the reason.
         std::future::pending().await
     };
     let outcome = tokio::select! {
@@ -84,7 +85,7 @@ async fn author_plays(
     outcome
 }
 
-/// One author's lines in one group, in order, each acknowledged before the next.
+/// Sends one author's messages to one group in order, waiting for each ack before the next send.
 async fn lane_plays(
     client: &Client,
     plan: &Plan,
@@ -103,7 +104,9 @@ async fn lane_plays(
         };
         match acked {
             Ok(ack) => ledger.acked(n, &ack),
-            Err(SendError::Closed(why)) => anyhow::bail!("{} was shut out: {why}", send.author),
+            Err(SendError::Closed(why)) => {
+                anyhow::bail!("the client of {} was closed: {why}", send.author)
+            }
             Err(error) => ledger.refused(n, &error),
         }
     }

@@ -1,4 +1,4 @@
-//! One group a file, its authors members of it, before anyone speaks.
+//! Creates one group per file and adds its authors, before any message is sent.
 
 use std::time::Duration;
 
@@ -10,17 +10,17 @@ use wire::limits::MEMBERS_PER_CHANGE;
 
 use super::plan::Plan;
 
-/// Creates the groups, each at home in another region in turn, and lets the authors in.
+/// Creates the groups, assigning home regions round-robin, and adds the authors.
 ///
 /// # Errors
-/// When the mesh refuses it, or does not answer within `quiet_timeout`.
+/// Fails if the mesh rejects a request or does not respond within `quiet_timeout`.
 pub(super) async fn set(
     access: &Access,
     mut plan: Plan,
     quiet_timeout: Duration,
 ) -> anyhow::Result<Plan> {
     let regions = access.regions();
-    let first = regions.first().context("the zone of the tenant has no region")?;
+    let first = regions.first().context("the tenant's zone has no regions")?;
     let options = client::Options {
         http_timeout: quiet_timeout,
         ..access.options(&plan.observer, None, first)
@@ -36,11 +36,13 @@ pub(super) async fn set(
             ..CreateGroup::default()
         };
         let made = http.create_group(&request).await;
-        let group = made.with_context(|| format!("{}: its group could not be made", file.file))?;
+        let group = made.with_context(|| format!("{}: failed to create the group", file.file))?;
         for batch in batches {
             let change = ChangeMembers { add: batch.to_vec(), ..ChangeMembers::default() };
             let changed = http.change_members(group.conversation_id, &change).await;
-            changed.with_context(|| format!("{}: its authors could not be let in", file.file))?;
+            changed.with_context(|| {
+                format!("{}: failed to add the authors to the group", file.file)
+            })?;
         }
         file.conversation = Some(group.conversation_id);
     }

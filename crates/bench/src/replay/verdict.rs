@@ -1,4 +1,5 @@
-//! The history from every region's edge, the invariants over all that was seen, and the summary.
+//! Reads the history from an edge in every region, checks the invariants over all observations, and
+//! builds the summary.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -18,10 +19,10 @@ use super::log::Skipped;
 use super::plan::Plan;
 use super::watchers;
 
-/// Findings shown.
+/// Maximum number of findings in the summary.
 const FINDINGS_SHOWN: usize = 20;
 
-/// The line that `--json` prints.
+/// The summary that `--json` prints.
 #[derive(Debug, Serialize)]
 pub(super) struct Summary {
     files: Vec<FileSummary>,
@@ -35,7 +36,7 @@ pub(super) struct Summary {
     ack_ms: Percentiles,
     deliver_ms: Percentiles,
     tenant: String,
-    /// Regions from whose edges the history was read; those that are not up are left out.
+    /// Regions from which the history was read. Regions that are not up are skipped.
     history_read_from: Vec<String>,
     skipped: Skipped,
     reconnects: u64,
@@ -60,10 +61,10 @@ pub(super) struct Verdict {
     clean: bool,
 }
 
-/// Reads every history and judges.
+/// Reads the history in every region and checks the invariants.
 ///
 /// # Errors
-/// When a region that is up does not give its history.
+/// Fails if the history cannot be read from a region that is up.
 pub(super) async fn reach(
     access: &Access,
     dir: &Path,
@@ -76,12 +77,13 @@ pub(super) async fn reach(
     let mut regions = Vec::new();
     for region in access.regions() {
         if !is_up(dir, region).await {
-            out::note(format_args!("{region} is not up: its edge is not asked for the history"));
+            out::note(format_args!("{region} is not up; skipping its history check"));
             continue;
         }
         match read_history(access, region, plan, ledger).await {
             Ok(observer) => observers.push(observer),
-            // Lost meanwhile: what it had shown until then is checked, but it need not be whole.
+            // The region failed during the read. The messages received so far are checked, but they
+            // may be incomplete.
             Err(why) if !is_up(dir, region).await => {
                 out::note(format_args!("{region} is no longer up: {why}"));
                 continue;
@@ -97,7 +99,8 @@ pub(super) async fn reach(
     })
 }
 
-/// Whether the region's edge should answer. A mesh that does not say is asked everywhere.
+/// Returns whether the region's edge is expected to respond. Assumes that it is if the mesh does
+/// not report region states.
 async fn is_up(dir: &Path, name: &str) -> bool {
     let Ok(control) = Control::open(dir) else { return true };
     let states = control.regions().await.unwrap_or_default();
@@ -121,7 +124,7 @@ async fn read_history(
     for conversation in plan.files.iter().filter_map(|file| file.conversation) {
         let messages = http.history_after(conversation, 0).await;
         let messages =
-            messages.map_err(|error| anyhow::anyhow!("{observer} cannot be read: {error}"))?;
+            messages.map_err(|error| anyhow::anyhow!("failed to read {observer}: {error}"))?;
         for message in &messages {
             ledger.observe(&observer, conversation, message);
         }
@@ -171,31 +174,32 @@ fn summarise(
 }
 
 impl Verdict {
-    /// The summary in words.
-    pub(super) fn for_people(&self) -> String {
+    /// Formats the summary as human-readable text.
+    pub(super) fn to_text(&self) -> String {
         let s = &self.summary;
         let mut text = String::new();
-        let mut say = |line: String| writeln!(text, "{line}").expect("a String takes everything");
+        let mut print_line =
+            |line: String| writeln!(text, "{line}").expect("writing to a String cannot fail");
         for file in &s.files {
-            say(format!("{}  {}", file.conversation_id, file.file));
+            print_line(format!("{}  {}", file.conversation_id, file.file));
         }
         let Skipped { events, actions, empty } = s.skipped;
-        say(format!(
-            "{} of {} messages acknowledged in {:.1} s ({:.0} a second); not sent: {events} events, {actions} actions, \
-             {empty} empty",
+        print_line(format!(
+            "{} of {} messages acknowledged in {:.1} s ({:.0} per second); skipped: \
+             {events} events, {actions} actions, {empty} empty lines",
             s.acked,
             s.sent,
             s.seconds,
             s.acked as f64 / s.seconds.max(0.001)
         ));
-        say(format!("ack      p50 {:>9.2} ms   p99 {:>9.2} ms", s.ack_ms.p50, s.ack_ms.p99));
-        say(format!(
+        print_line(format!("ack      p50 {:>9.2} ms   p99 {:>9.2} ms", s.ack_ms.p50, s.ack_ms.p99));
+        print_line(format!(
             "deliver  p50 {:>9.2} ms   p99 {:>9.2} ms",
             s.deliver_ms.p50, s.deliver_ms.p99
         ));
-        say(format!(
-            "{} lost, {} duplicated, {} reordered, {} gaps, as seen live in every region and in the history from {}; {} \
-             reconnects",
+        print_line(format!(
+            "{} lost, {} duplicated, {} reordered, {} gaps, checked against live delivery \
+             in every region and the history in {}; {} reconnects",
             s.lost,
             s.duplicated,
             s.reordered,
@@ -203,19 +207,20 @@ impl Verdict {
             s.history_read_from.join(", "),
             s.reconnects
         ));
-        s.findings.iter().for_each(|finding| say(format!("  {finding}")));
+        s.findings.iter().for_each(|finding| print_line(format!("  {finding}")));
         text.trim_end().to_owned()
     }
 
-    /// Whether everything was acknowledged and nothing is wrong.
+    /// Checks that every message was acknowledged and no invariant was violated.
     ///
     /// # Errors
-    /// When not.
+    /// Fails with the counts of violations or of unacknowledged messages.
     pub(super) fn judge(&self) -> anyhow::Result<()> {
         let Summary { sent, acked, lost, duplicated, reordered, gaps, .. } = self.summary;
         if !self.clean {
             anyhow::bail!(
-                "the check failed: {lost} lost, {duplicated} duplicated, {reordered} reordered, {gaps} gaps"
+                "verification failed: {lost} lost, {duplicated} duplicated, {reordered} \
+                 reordered, {gaps} gaps"
             );
         }
         if acked < sent {

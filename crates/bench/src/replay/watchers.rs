@@ -1,4 +1,4 @@
-//! A client in every region that sees every conversation.
+//! The receiving clients: one per region, each following every conversation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use wire::{ConversationId, DeviceId};
 use super::ledger::Ledger;
 use super::plan::Plan;
 
-/// A watcher that has not moved for so long asks for what it lacks.
-const NUDGE: Duration = Duration::from_secs(10);
+/// After this long without progress, a watcher requests its missing messages.
+const RESYNC_AFTER: Duration = Duration::from_secs(10);
 
 pub(super) struct Watchers {
     plan: Arc<Plan>,
@@ -22,17 +22,17 @@ pub(super) struct Watchers {
     tasks: JoinSet<()>,
 }
 
-/// What a watcher is called in findings.
+/// Returns the name of a region's watcher, as used in findings.
 pub(super) fn name(region: &str) -> String {
     format!("the watcher in {region}")
 }
 
 impl Watchers {
-    /// Connects one in every region of the tenant's zone and waits until each has a session
-    /// somewhere.
+    /// Connects a watcher in every region of the tenant's zone, and waits until each has a session
+    /// on some edge.
     ///
     /// # Errors
-    /// When one is shut out or nobody lets it in within the quiet timeout.
+    /// Fails if a watcher is closed permanently or cannot connect within the quiet timeout.
     pub(super) async fn start(
         access: &Access,
         plan: &Arc<Plan>,
@@ -58,7 +58,10 @@ impl Watchers {
             match tokio::time::timeout(ledger.quiet_timeout(), client.ready()).await {
                 Ok(ready) => ready?,
                 Err(_) => {
-                    anyhow::bail!("no edge lets the watcher of {region} in: {:?}", client.state())
+                    anyhow::bail!(
+                        "the watcher in {region} could not connect to any edge: {:?}",
+                        client.state()
+                    )
                 }
             }
         }
@@ -69,27 +72,27 @@ impl Watchers {
         self.plan.files.iter().filter_map(|file| file.conversation).collect()
     }
 
-    /// Waits until every watcher has seen everything that was acknowledged.
+    /// Waits until every watcher has received every acknowledged message.
     ///
     /// # Errors
-    /// When a watcher was shut out.
+    /// Fails if a watcher was closed permanently.
     pub(super) async fn catch_up(&self) -> anyhow::Result<()> {
         let mut nudged = Duration::ZERO;
         loop {
             let mut behind = false;
             let still = self.ledger.still();
-            let nudge = still >= nudged + NUDGE;
+            let nudge = still >= nudged + RESYNC_AFTER;
             for (n, (region, client)) in self.clients.iter().enumerate() {
                 let missing = self.ledger.missing(n);
                 behind |= !missing.is_empty();
                 if let (false, client::State::Closed { why }) = (missing.is_empty(), client.state())
                 {
-                    anyhow::bail!("{} was shut out: {why}", name(region));
+                    anyhow::bail!("the client of {} was closed: {why}", name(region));
                 }
                 if nudge && !missing.is_empty() {
-                    // Not silently: live delivery should have brought it.
+                    // Print a note, because live delivery should have delivered these messages.
                     out::note(format_args!(
-                        "{} lacks messages of {} files; it asks for them",
+                        "{} is missing messages from {} files; requesting them",
                         name(region),
                         missing.len()
                     ));
@@ -107,7 +110,7 @@ impl Watchers {
         }
     }
 
-    /// Ends all of them.
+    /// Closes all watchers.
     pub(super) async fn stop(mut self) {
         for (_, client) in &self.clients {
             client.close().await;

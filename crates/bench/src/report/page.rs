@@ -1,4 +1,4 @@
-//! The report as one HTML file: no script, and nothing from the network.
+//! Renders the report as a self-contained HTML file, without scripts or network resources.
 
 use std::fmt::Write as _;
 
@@ -8,10 +8,10 @@ use super::plot::{COLOURS, Plot};
 use super::{Report, number};
 
 const STYLE: &str = include_str!("page.css");
-/// The bounds of the heat map's colours, as ratios. The first is the budget (DESIGN.md 5).
+/// Ratios at which the heat map changes colour. The first is the latency budget.
 const HEAT: [f64; 3] = [1.05, 1.25, 2.0];
 
-/// From each region to each: p50 and its control, milliseconds.
+/// The p50 latency and its control for each pair of regions, in milliseconds.
 pub(crate) struct Matrix {
     title: String,
     regions: Vec<String>,
@@ -38,7 +38,7 @@ impl Matrix {
                     let ms = number(ms);
                     format!("<td class=heat{heat}><strong>{ratio:.2}×</strong>{ms} ms</td>")
                 }
-                None => "<td>no sample</td>".into(),
+                None => "<td>no samples</td>".into(),
             });
             format!("<tr><th scope=row>{}</th>{cells}</tr>", escape(from))
         });
@@ -60,8 +60,8 @@ pub(super) fn render(report: &Report) -> anyhow::Result<String> {
         escape(&report.settings())
     );
     let (class, verdict) = match report.trusted {
-        true => ("trusted", "This run can be trusted."),
-        false => ("doubted", "Do not trust this run."),
+        true => ("trusted", "This run is reliable."),
+        false => ("doubted", "This run is unreliable."),
     };
     let why = list(&report.why);
     write!(page, "<div class='verdict {class}'><strong>{verdict}</strong>{why}</div>")?;
@@ -72,13 +72,14 @@ pub(super) fn render(report: &Report) -> anyhow::Result<String> {
         let all = each(&report.matrices, Matrix::html);
         write!(
             page,
-            "<h2>p50 over its control</h2><p class=key>{key}</p><div class=cards>{all}</div>"
+            "<h2>p50 relative to the control</h2><p class=key>{key}</p><div \
+             class=cards>{all}</div>"
         )?;
     }
     let plots = report.plots.iter().filter(|plot| !plot.lines.is_empty()).map(figure);
     let plots = plots.collect::<anyhow::Result<String>>()?;
     if !plots.is_empty() {
-        write!(page, "<h2>Curves</h2><div class='cards wide'>{plots}</div>")?;
+        write!(page, "<h2>Plots</h2><div class='cards wide'>{plots}</div>")?;
     }
     let facts = each(&report.environment, |(name, fact)| format!("<dt>{name}<dd>{}", escape(fact)));
     write!(
@@ -119,7 +120,8 @@ fn each<T>(items: impl IntoIterator<Item = T>, html: impl FnMut(T) -> String) ->
     items.into_iter().map(html).collect()
 }
 
-/// For text between tags; no foreign text goes into an attribute.
+/// Escapes text for use between tags. Quotes are not escaped, because untrusted text never goes
+/// into an attribute.
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

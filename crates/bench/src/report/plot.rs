@@ -1,4 +1,4 @@
-//! Lines over two axes, drawn as SVG.
+//! Line charts, rendered as SVG.
 
 use std::ops::Range;
 
@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::super::samples::Samples;
 
-/// Okabe and Ito's, which people with any colour vision tell apart.
+/// The Okabe-Ito palette, which remains distinguishable with colour blindness.
 pub(super) const COLOURS: [RGBColor; 6] = [
     RGBColor(213, 94, 0),
     RGBColor(0, 114, 178),
@@ -19,7 +19,7 @@ pub(super) const COLOURS: [RGBColor; 6] = [
     RGBColor(230, 159, 0),
     RGBColor(86, 180, 233),
 ];
-/// Readable on a light page and on a dark one.
+/// Readable on both light and dark backgrounds.
 const GREY: RGBColor = RGBColor(128, 128, 128);
 const SIZE: (u32, u32) = (560, 300);
 
@@ -29,7 +29,7 @@ pub(crate) struct Plot {
     x: String,
     y: String,
     pub(super) lines: Vec<Line>,
-    /// Named places on the x axis.
+    /// Labelled positions on the x axis.
     pub(crate) marks: Vec<(String, f64)>,
     #[serde(skip)]
     scale: Scale,
@@ -44,9 +44,9 @@ pub(super) struct Line {
 #[derive(Clone, Copy, PartialEq)]
 enum Scale {
     Linear,
-    /// On both axes.
+    /// Both axes are logarithmic.
     Logarithmic,
-    /// x is the number of nines of a percentile.
+    /// The x axis is the number of nines in the percentile: 2 is p99 and 3 is p99.9.
     Percentiles,
 }
 
@@ -64,7 +64,7 @@ impl Plot {
         curves.fold(empty, |plot, (name, samples)| plot.line(name, samples.curve()))
     }
 
-    /// A line without points is left out.
+    /// Adds a line, unless it has no points.
     pub(crate) fn line(mut self, name: &str, points: Vec<(f64, f64)>) -> Self {
         self.lines.extend((!points.is_empty()).then(|| Line { name: name.into(), points }));
         self
@@ -133,7 +133,7 @@ impl Plot {
     }
 }
 
-/// Never empty.
+/// Returns the range of the values, widened if necessary so that it is never empty.
 fn range(values: impl Iterator<Item = f64>) -> Range<f64> {
     let bounds = values.map(|it| (it, it)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
     let (low, high) = bounds.unwrap_or_default();
@@ -144,7 +144,7 @@ fn decades(range: Range<f64>) -> Range<f64> {
     range.start.floor()..range.end.ceil()
 }
 
-/// Without zeros behind the point.
+/// Formats a number without trailing zeros.
 fn plain(number: f64) -> String {
     ((number * 1e3).round() / 1e3 + 0.0).to_string()
 }

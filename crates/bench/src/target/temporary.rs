@@ -1,4 +1,5 @@
-//! A mesh that lives for one run: `hearth up` as a child, on a temporary folder, without rate limits.
+//! A temporary mesh for one run: `hearth up` as a child process, in a temporary directory and
+//! without rate limits.
 
 use std::path::Path;
 
@@ -12,7 +13,7 @@ use wire::ZoneId;
 use super::super::control::child::Child;
 use super::super::options::{Common, MeshDefaults};
 
-/// The limits of a tenant that a benchmark could reach.
+/// The tenant rate limits that a benchmark could reach.
 const LIMITS: [&str; 7] = [
     "sends_per_second",
     "sends_burst",
@@ -23,12 +24,12 @@ const LIMITS: [&str; 7] = [
     "frames_per_second",
 ];
 
-/// Killed and removed when dropped.
+/// A running temporary mesh. Dropping it kills the process and removes its directory.
 pub(super) struct TemporaryMesh {
-    // Before the folder, so that it is dead when the folder is removed.
+    // Declared before `dir`, so that the process is killed before the directory is removed.
     _up: Child,
     dir: TempDir,
-    /// One for each fence, and named after it.
+    /// One tenant per fence mode, named after the mode.
     pub(super) tenants: Vec<String>,
     pub(super) about: String,
 }
@@ -45,7 +46,7 @@ impl TemporaryMesh {
         let world =
             for_load(&world_text(given)?, &fences).with_context(|| given.display().to_string())?;
         let dir = tempfile::Builder::new().prefix("hearth-bench-").tempdir()?;
-        // `up` goes on with the world that it finds in its folder.
+        // `hearth up` uses the world file that it finds in its data directory.
         std::fs::write(dir.path().join("world.toml"), world)?;
         let flags = [
             (own.wan.unwrap_or(needs.wan), "--wan"),
@@ -56,7 +57,8 @@ impl TemporaryMesh {
         let mut command = Child::command(common)?;
         command.args(["up", "--json", "--supervised"]).args(&flags).arg("--data").arg(dir.path());
         let (up, _ready) = Child::start(command).await.context("the mesh did not start")?;
-        let about = format!("`hearth up {}` of its own, without rate limits", flags.join(" "));
+        let about =
+            format!("a temporary mesh (`hearth up {}`) without rate limits", flags.join(" "));
         Ok(Self { _up: up, dir, tenants: fences.into_iter().map(tenant).collect(), about })
     }
 
@@ -69,14 +71,15 @@ fn tenant(fence: &str) -> String {
     format!("bench-{fence}")
 }
 
-/// The world with other tenants: one for each fence, in a copy of the first tenant's zone.
+/// Replaces the world's tenants with one per fence mode, each in a copy of the first tenant's zone.
 fn for_load(text: &str, fences: &[&str]) -> anyhow::Result<String> {
     let checked = World::parse(text).map_err(|errors| anyhow::anyhow!("{errors}"))?;
-    let first = checked.tenants.first().context("it has no tenant")?;
+    let first = checked.tenants.first().context("the world defines no tenants")?;
     let mut world: Table = text.parse()?;
-    let mut zones: Vec<Table> = world.remove("zone").context("it has no zone")?.try_into()?;
+    let mut zones: Vec<Table> =
+        world.remove("zone").context("the world defines no zones")?.try_into()?;
     let at = checked.zones.iter().position(|zone| zone.id == first.zone);
-    let mut zone = zones.remove(at.expect("a checked world has the zones of its tenants"));
+    let mut zone = zones.remove(at.expect("every tenant of a validated world has a zone"));
     let mut free_ids = (1..).filter(|id| checked.zone(ZoneId(*id)).is_none());
     let mut tenants = Vec::new();
     for &fence in fences {
@@ -87,7 +90,7 @@ fn for_load(text: &str, fences: &[&str]) -> anyhow::Result<String> {
         tenants.push(limits);
         zone.insert(
             "id".into(),
-            i64::from(free_ids.next().context("it has too many zones")?).into(),
+            i64::from(free_ids.next().context("the world has too many zones")?).into(),
         );
         zone.extend([("name".into(), tenant(fence).into()), ("fence".into(), fence.into())]);
         zones.push(zone.clone());
@@ -104,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_shipped_world_gets_a_tenant_for_each_fence() {
+    fn every_built_in_world_gets_a_tenant_per_fence_mode() {
         for (name, text) in topology::world::SHIPPED {
             let world = World::parse(&for_load(text, &["read", "lease"]).unwrap()).unwrap();
             let shipped = World::shipped(name).unwrap();

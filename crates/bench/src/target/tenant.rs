@@ -1,4 +1,4 @@
-//! The users of a benchmark, and their groups. Users are known by number.
+//! The users and groups of a benchmark. Users are identified by index.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,52 +15,54 @@ use wire::{ConversationId, Durability, TenantId, UserId};
 use super::super::sessions::Login;
 use super::Region;
 
-/// Longer than the longest run.
+/// Token lifetime, which exceeds the longest possible run.
 const TOKEN_TTL_S: u64 = 2 * 86_400;
-/// The share of a rate limit that senders use: bursts after a stall must fit too.
+/// Fraction of the rate limit that senders use. The rest leaves room for bursts after a stall.
 const HEADROOM: f64 = 0.8;
-const REQUESTS_AT_ONCE: usize = 32;
-/// For a user's stream to learn of their groups.
+const CONCURRENT_REQUESTS_MAX: usize = 32;
+/// Timeout for a user's groups to appear in their inbox.
 const JOIN_WAIT: Duration = Duration::from_secs(120);
-/// Below a user's limit of requests.
+/// Keeps polling below the per-user request rate limit.
 const JOIN_POLL: Duration = Duration::from_millis(200);
 
 pub(crate) struct Tenant {
-    /// Those of its zone.
+    /// The regions of the tenant's zone.
     pub(crate) regions: Vec<Region>,
-    /// Whether owners acknowledge by a timed lease, without reading the fence.
+    /// Whether shard owners rely on a timed lease instead of reading the fence before each ack.
     pub(crate) is_leased: bool,
     pub(crate) trust: Trust,
     users: Users,
-    /// Of one user.
+    /// Usable send rate per user.
     sends_per_second: f64,
-    /// Of one user at one edge.
+    /// Maximum number of sessions per user on one edge.
     sessions_max: usize,
 }
 
 pub(super) enum Users {
-    /// As many as are wanted. Each run has new ones, so that none has conversations of the last.
+    /// Any number of users, with locally signed tokens. Each run uses new users, so none has
+    /// conversations from an earlier run.
     Signed { issuer: Box<auth::DevIssuer>, tenant: TenantId, run: u32 },
-    /// Id and token. Higher numbers use them again.
+    /// User IDs and tokens from `--token-file`. Indices beyond the end wrap around.
     Given(Vec<(String, String)>),
 }
 
-/// A group that is to be made.
+/// A group to create.
 pub(crate) struct Group {
     pub(crate) home: usize,
     pub(crate) durability: Durability,
-    /// One of the members.
+    /// The owner, who must be one of the members.
     pub(crate) owner: usize,
     pub(crate) members: Range<usize>,
 }
 
 impl Users {
     pub(super) fn signed(issuer: auth::DevIssuer, tenant: TenantId) -> anyhow::Result<Self> {
-        let run = getrandom::u32().map_err(|error| anyhow::anyhow!("no randomness: {error}"))?;
+        let run = getrandom::u32()
+            .map_err(|error| anyhow::anyhow!("cannot generate random bytes: {error}"))?;
         Ok(Self::Signed { issuer: Box::new(issuer), tenant, run })
     }
 
-    /// Asks an edge whose tokens they are.
+    /// Looks up the user of each token at an edge.
     pub(super) async fn given(
         tokens: Vec<String>,
         url: &str,
@@ -70,7 +72,7 @@ impl Users {
             let me = http(trust, Login { url: url.to_owned(), token: token.clone() }).me().await;
             anyhow::Ok((me.with_context(|| format!("token {}", at + 1))?.user_id, token))
         });
-        Ok(Self::Given(asked.buffered(REQUESTS_AT_ONCE).try_collect().await?))
+        Ok(Self::Given(asked.buffered(CONCURRENT_REQUESTS_MAX).try_collect().await?))
     }
 }
 
@@ -83,7 +85,8 @@ impl Tenant {
     ) -> anyhow::Result<Self> {
         let tenant =
             Self { regions, is_leased, trust, users, sends_per_second: 0.0, sessions_max: 0 };
-        let limits = tenant.http(0, 0).limits().await.context("the tenant's limits")?;
+        let limits =
+            tenant.http(0, 0).limits().await.context("failed to read the tenant's limits")?;
         let sends_per_second = f64::from(limits.sends_per_second) * HEADROOM;
         Ok(Self {
             sends_per_second,
@@ -96,7 +99,7 @@ impl Tenant {
         if self.is_leased { "lease" } else { "read" }
     }
 
-    /// The strongest class last.
+    /// Returns the durability levels that the zone supports, strongest last.
     pub(crate) fn durabilities(&self) -> &'static [Durability] {
         match self.regions.len() {
             ..3 => &[Durability::Region],
@@ -105,14 +108,14 @@ impl Tenant {
     }
 
     pub(crate) fn strongest(&self) -> Durability {
-        *self.durabilities().last().expect("every zone offers one class")
+        *self.durabilities().last().expect("every zone supports at least one durability level")
     }
 
     pub(crate) fn is_tls(&self) -> bool {
         self.regions[0].edges[0].starts_with("https:")
     }
 
-    /// How many different users there are among so many numbers.
+    /// Returns the number of distinct users among the first `users` indices.
     pub(crate) fn distinct(&self, users: usize) -> usize {
         match &self.users {
             Users::Signed { .. } => users,
@@ -120,29 +123,34 @@ impl Tenant {
         }
     }
 
+    /// Checks that there are enough users for this many sessions.
+    ///
     /// # Errors
-    /// When the given tokens are too few for so many sessions.
+    /// Fails if the token file has too few tokens.
     pub(crate) fn has_room_for(&self, sessions: usize) -> anyhow::Result<()> {
         self.has_users(sessions.div_ceil(self.sessions_max.max(1)))
     }
 
+    /// Checks that this many distinct users are available.
+    ///
     /// # Errors
-    /// When the given tokens are fewer.
+    /// Fails if the token file has too few tokens.
     pub(crate) fn has_users(&self, users: usize) -> anyhow::Result<()> {
         let given = self.distinct(users);
         ensure!(
             given == users,
-            "this load needs {users} tokens, not {given}: give more, or lower --senders and --receivers"
+            "this load requires {users} tokens, but only {given} were given; add tokens, or \
+             lower --senders and --receivers"
         );
         Ok(())
     }
 
-    /// Messages a second that so many senders may send.
+    /// Returns the total messages per second that this many senders may send.
     pub(crate) fn rate_of(&self, senders: usize) -> f64 {
         self.distinct(senders) as f64 * self.sends_per_second
     }
 
-    /// Senders that this rate needs, or all that there are.
+    /// Returns the number of senders needed for `rate`, capped at the number of available users.
     pub(crate) fn senders_for(&self, rate: f64) -> usize {
         self.distinct((rate / self.sends_per_second).ceil() as usize)
     }
@@ -154,11 +162,12 @@ impl Tenant {
         }
     }
 
-    /// A user at an edge of a region. The users of a region take turns at its edges.
+    /// Returns a login for a user at an edge in `region`. Users are assigned to the region's edges
+    /// round-robin.
     pub(crate) fn login(&self, user: usize, region: usize) -> Login {
         let token = match &self.users {
             Users::Signed { issuer, tenant, .. } => {
-                let id = UserId::new(self.user_id(user)).expect("a short name of plain letters");
+                let id = UserId::new(self.user_id(user)).expect("generated user IDs are valid");
                 issuer.issue(tenant, &id, None, TOKEN_TTL_S, unix_ms())
             }
             Users::Given(given) => given[user % given.len()].1.clone(),
@@ -167,12 +176,12 @@ impl Tenant {
         Login { url: edges[user / self.regions.len() % edges.len()].clone(), token }
     }
 
-    /// The region of a user, where users are spread over all.
+    /// Returns a user's region when users are spread across all regions.
     pub(crate) fn region_of(&self, user: usize) -> usize {
         user % self.regions.len()
     }
 
-    /// These users, spread over all regions.
+    /// Returns logins for these users, spread across all regions.
     pub(crate) fn logins(&self, users: Range<usize>) -> Vec<Login> {
         users.map(|user| self.login(user, self.region_of(user))).collect()
     }
@@ -181,19 +190,20 @@ impl Tenant {
         http(&self.trust, self.login(user, region))
     }
 
-    /// Makes the groups, and waits until all members know of theirs.
+    /// Creates the groups and waits until they appear in every member's inbox.
     ///
     /// # Errors
-    /// When the mesh refuses, or a member does not learn of a group.
+    /// Fails if the mesh rejects a request, or a group does not appear in a member's inbox in time.
     pub(crate) async fn groups(&self, groups: &[Group]) -> anyhow::Result<Vec<ConversationId>> {
-        let made = stream::iter(groups).map(|group| self.create(group)).buffered(REQUESTS_AT_ONCE);
-        let ids: Vec<_> = made.try_collect().await.context("a group could not be made")?;
+        let made =
+            stream::iter(groups).map(|group| self.create(group)).buffered(CONCURRENT_REQUESTS_MAX);
+        let ids: Vec<_> = made.try_collect().await.context("failed to create a group")?;
         let users = groups.iter().map(|group| group.members.end).max().unwrap_or(0);
         let joined = stream::iter(0..users).map(|user| {
             let theirs = groups.iter().zip(&ids).filter(|(group, _)| group.members.contains(&user));
             self.wait_for_inbox(user, theirs.map(|(_, id)| *id).collect())
         });
-        joined.buffer_unordered(REQUESTS_AT_ONCE).try_collect::<()>().await?;
+        joined.buffer_unordered(CONCURRENT_REQUESTS_MAX).try_collect::<()>().await?;
         Ok(ids)
     }
 
@@ -233,7 +243,9 @@ impl Tenant {
             }
             Ok(())
         };
-        tokio::time::timeout(JOIN_WAIT, waiting).await.context("a user did not learn of a group")?
+        tokio::time::timeout(JOIN_WAIT, waiting)
+            .await
+            .context("timed out waiting for a group to appear in a member's inbox")?
     }
 }
 

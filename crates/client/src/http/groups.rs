@@ -1,4 +1,4 @@
-//! Conversations and groups: who is in, what holds for them, how others come in.
+//! Conversations and groups: members, settings and invites.
 
 use ::http::Method;
 use wire::client::event::{GroupPayload, MemberPayload};
@@ -10,28 +10,29 @@ use wire::{ConversationId, ConversationKind, ErrorCode};
 use super::{Http, HttpError, encode, print};
 
 impl Http {
-    /// A new group, the caller its owner. At most [`wire::limits::MEMBERS_PER_CHANGE`] members at
-    /// once.
+    /// Creates a group owned by the caller, with at most [`wire::limits::MEMBERS_PER_CHANGE`]
+    /// initial members.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn create_group(&self, request: &CreateGroup) -> Result<GroupPayload, HttpError> {
         self.post("/v1/groups", request).await
     }
 
-    /// The direct conversation with another user: made, or found.
+    /// Returns the direct conversation with another user, creating it if necessary.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn open_direct(&self, user: &str) -> Result<GroupPayload, HttpError> {
         let request = OpenConversation { kind: ConversationKind::Direct, user_id: user.to_owned() };
         self.post("/v1/conversations", &request).await
     }
 
-    /// Adds, removes, changes roles: all or nothing. What is already so is no error.
+    /// Atomically adds members, removes members and changes roles. A change that is already in
+    /// effect is not an error.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn change_members(
         &self,
         conversation: ConversationId,
@@ -40,18 +41,18 @@ impl Http {
         self.post(&format!("/v1/groups/{conversation}/members"), change).await
     }
 
-    /// A conversation with the first page of its members.
+    /// Fetches a conversation with the first page of its members.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn group(&self, conversation: ConversationId) -> Result<GroupPayload, HttpError> {
         self.get(&format!("/v1/groups/{conversation}")).await
     }
 
-    /// All members, page by page.
+    /// Fetches all members, following pagination.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn members(
         &self,
         conversation: ConversationId,
@@ -67,10 +68,10 @@ impl Http {
         Ok(members)
     }
 
-    /// Changes name, topic, picture or rules of a group.
+    /// Changes a group's name, topic, picture or rules.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn change_settings(
         &self,
         conversation: ConversationId,
@@ -80,10 +81,10 @@ impl Http {
             .await
     }
 
-    /// Leaves a group. To have left it already is no error.
+    /// Leaves a group. Succeeds if the user has already left.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn leave(&self, conversation: ConversationId) -> Result<(), HttpError> {
         match self.done(Method::POST, &format!("/v1/groups/{conversation}/leave")).await {
             Err(HttpError::Refused { code: ErrorCode::NotAMember, .. }) => Ok(()),
@@ -91,10 +92,10 @@ impl Http {
         }
     }
 
-    /// Pins a message, or takes the pin off.
+    /// Pins or unpins a message.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn pin(
         &self,
         conversation: ConversationId,
@@ -105,11 +106,10 @@ impl Http {
         self.request(method, &format!("/v1/conversations/{conversation}/pins/{seq}"), None).await
     }
 
-    /// A new invite link to a group. When the answer is lost, a link that nobody knows is left
-    /// behind.
+    /// Creates an invite link for a group. If a response is lost, an unused link is left behind.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn invite(
         &self,
         conversation: ConversationId,
@@ -118,26 +118,26 @@ impl Http {
         self.post(&format!("/v1/groups/{conversation}/invites"), invite).await
     }
 
-    /// Joins a group by the code of an invite link.
+    /// Joins a group using the code from an invite link.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn join(&self, code: &str) -> Result<GroupPayload, HttpError> {
         self.request(Method::POST, &format!("/v1/invites/{}", encode(code)), None).await
     }
 
-    /// Makes an invite link worth nothing.
+    /// Revokes an invite link.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn revoke_invite(&self, code: &str) -> Result<(), HttpError> {
         self.done(Method::DELETE, &format!("/v1/invites/{}", encode(code))).await
     }
 
-    /// As [`Http::revoke_invite`], all of a group.
+    /// Revokes all of a group's invite links. See also [`Http::revoke_invite`].
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn revoke_invites(&self, conversation: ConversationId) -> Result<(), HttpError> {
         self.done(Method::DELETE, &format!("/v1/groups/{conversation}/invites")).await
     }

@@ -1,4 +1,4 @@
-//! Incoming webhooks, outgoing ones, and bots. The mesh shows each secret once, at the creation.
+//! Incoming webhooks, outgoing webhooks and bots. Each secret is returned only once, at creation.
 
 use ::http::Method;
 use serde::Deserialize;
@@ -10,52 +10,53 @@ use super::{Http, HttpError, encode};
 /// An incoming webhook.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Hook {
-    /// For [`Http::delete_hook`].
+    /// The id to pass to [`Http::delete_hook`].
     pub hook_id: String,
     /// The default `username` of its messages.
     pub name: Option<String>,
-    /// Anybody who knows it can post. Only at the creation.
+    /// The secret URL, which lets anyone post to the conversation. Returned only at creation.
     pub url: Option<String>,
 }
 
 /// An outgoing webhook.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Subscription {
-    /// For [`Http::unsubscribe`].
+    /// The id to pass to [`Http::unsubscribe`].
     pub subscription_id: String,
-    /// The receiver.
+    /// The URL that receives the events.
     pub url: String,
-    /// Such as `message.new`.
+    /// The subscribed event types, such as `message.new`.
     pub events: Vec<String>,
-    /// None: the whole tenant.
+    /// The subscribed conversation, or `None` for the whole tenant.
     pub conversation_id: Option<ConversationId>,
-    /// The key of the signatures. Only at the creation.
+    /// The key that signs deliveries. Returned only at creation.
     pub secret: Option<String>,
 }
 
-/// How a test event ended.
+/// The result of sending a test event.
 #[derive(Clone, Debug, Deserialize)]
 pub struct SubscriptionTest {
-    /// The receiver answered with success.
+    /// Whether the receiver returned a success status.
     pub delivered: bool,
-    /// Its HTTP status, if it answered.
+    /// The receiver's HTTP status, if it responded.
     pub status: Option<u16>,
 }
 
-/// A user whose token lasts.
+/// A user with a long-lived token.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Bot {
-    /// Groups add it by this id.
+    /// The user id with which the bot is added to groups.
     pub user_id: String,
-    /// Only at the creation.
+    /// The bot's token. Returned only at creation.
     pub token: Option<String>,
 }
 
 impl Http {
-    /// Makes an incoming webhook. For the conversation's admins, as the next two.
+    /// Creates an incoming webhook. Only the conversation's admins can create, list or delete its
+    /// hooks.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn create_hook(
         &self,
         conversation: ConversationId,
@@ -64,10 +65,10 @@ impl Http {
         self.post(&format!("/v1/conversations/{conversation}/hooks"), &json!({"name": name})).await
     }
 
-    /// The incoming webhooks, without their URLs.
+    /// Lists a conversation's incoming webhooks, without their URLs.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn hooks(&self, conversation: ConversationId) -> Result<Vec<Hook>, HttpError> {
         #[derive(Deserialize)]
         struct List {
@@ -76,10 +77,10 @@ impl Http {
         Ok(self.get::<List>(&format!("/v1/conversations/{conversation}/hooks")).await?.hooks)
     }
 
-    /// The hook's URL stops working.
+    /// Deletes an incoming webhook, which invalidates its URL.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn delete_hook(
         &self,
         conversation: ConversationId,
@@ -89,10 +90,11 @@ impl Http {
         self.done(Method::DELETE, &path).await
     }
 
-    /// Sends a conversation's events to a URL. A tenant admin may name none, and gets all.
+    /// Creates an outgoing webhook that posts a conversation's events to `url`. A tenant admin can
+    /// omit the conversation to receive the events of all conversations.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn subscribe(
         &self,
         url: &str,
@@ -103,10 +105,10 @@ impl Http {
         self.post("/v1/subscriptions", &body).await
     }
 
-    /// The user's own outgoing webhooks; for a tenant admin, all.
+    /// Lists the user's own outgoing webhooks, or all of them for a tenant admin.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn subscriptions(&self) -> Result<Vec<Subscription>, HttpError> {
         #[derive(Deserialize)]
         struct List {
@@ -115,34 +117,34 @@ impl Http {
         Ok(self.get::<List>("/v1/subscriptions").await?.subscriptions)
     }
 
-    /// Sends one test event now.
+    /// Sends one test event to an outgoing webhook immediately.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn test_subscription(&self, id: &str) -> Result<SubscriptionTest, HttpError> {
         self.request(Method::POST, &format!("/v1/subscriptions/{}/test", encode(id)), None).await
     }
 
-    /// No further delivery begins.
+    /// Deletes an outgoing webhook. No new deliveries start afterwards.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn unsubscribe(&self, id: &str) -> Result<(), HttpError> {
         self.done(Method::DELETE, &format!("/v1/subscriptions/{}", encode(id))).await
     }
 
-    /// Makes a bot with this display name. For tenant admins.
+    /// Creates a bot with the given display name. Requires a tenant admin.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn create_bot(&self, name: &str) -> Result<Bot, HttpError> {
         self.post("/v1/bots", &json!({"name": name})).await
     }
 
-    /// Ends a bot's token and sessions. For tenant admins.
+    /// Revokes a bot's token and ends its sessions. Requires a tenant admin.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn delete_bot(&self, user: &str) -> Result<(), HttpError> {
         self.done(Method::DELETE, &format!("/v1/bots/{}", encode(user))).await
     }

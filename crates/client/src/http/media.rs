@@ -1,6 +1,8 @@
-//! Files, up and down, with one part in memory at a time. A broken line costs one part.
+//! File uploads and downloads. Only one part is held in memory at a time, and only that part is
+//! repeated after a connection failure.
 //!
-//! The bytes go to signed URLs. These may be a bucket's, so they never get the user's token.
+//! File data is transferred through signed URLs. These may point to an object store, so the user's
+//! token is never sent to them.
 
 use std::io::{self, SeekFrom};
 use std::time::Duration;
@@ -15,45 +17,45 @@ use wire::client::media::{
     CreateMedia, MediaPayload, MediaState, Upload, UploadPart, UploadResponse,
 };
 
-use super::{Answer, Http, HttpError, encode};
+use super::{CallResult, Http, HttpError, encode};
 
 const PART_BYTES: u64 = 2 * 1024 * 1024;
 const PART_TIMEOUT: Duration = Duration::from_secs(300);
-/// Of one part. Each further attempt has a fresh URL, perhaps at another edge.
+/// Maximum attempts per part. Each retry uses a fresh URL, possibly at another edge.
 const ATTEMPTS_MAX: u32 = 5;
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Why a file did not arrive. An unfinished upload expires by itself.
+/// An error from an upload or download. Unfinished uploads expire automatically.
 #[derive(Debug, thiserror::Error)]
 pub enum TransferError {
-    /// A request about the file failed.
+    /// An API request for the file failed.
     #[error(transparent)]
     Http(#[from] HttpError),
-    /// The local source or target failed.
+    /// Reading the local source or writing the local target failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// One part failed again and again.
-    #[error("the transfer broke off: {0}")]
+    /// One part could not be transferred despite retries.
+    #[error("the transfer failed: {0}")]
     Broken(String),
-    /// The mesh does not serve the file, for the reason with this code.
-    #[error("the file is rejected: {0}")]
+    /// The mesh does not serve the file. Contains the reason code.
+    #[error("the file was rejected: {0}")]
     Rejected(String),
 }
 
 impl Http {
-    /// A file's description, with fresh URLs.
+    /// Fetches a file's metadata, with freshly signed URLs.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn media(&self, id: &str) -> Result<MediaPayload, HttpError> {
         self.get(&format!("/v1/media/{}", encode(id))).await
     }
 
-    /// Uploads a file, and waits without a deadline until a message may attach it. After each part,
-    /// `progress` gets the bytes sent and all bytes.
+    /// Uploads a file and waits, without a timeout, until it can be attached to a message. After
+    /// each part, calls `progress` with the number of bytes sent and the total size.
     ///
     /// # Errors
-    /// [`TransferError`].
+    /// See [`TransferError`].
     pub async fn upload(
         &self,
         name: &str,
@@ -94,10 +96,10 @@ impl Http {
         }
     }
 
-    /// Writes a file to `target`. `progress` is as in [`Http::upload`].
+    /// Downloads a file into `target`. `progress` works as in [`Http::upload`].
     ///
     /// # Errors
-    /// [`TransferError`]. The target then has the file's beginning.
+    /// See [`TransferError`]. After an error, `target` may contain the beginning of the file.
     pub async fn download(
         &self,
         id: &str,
@@ -116,7 +118,9 @@ impl Http {
                 continue;
             };
             if part.len() as u64 != end - received {
-                return Err(TransferError::Broken("the answer is not the range".to_owned()));
+                return Err(TransferError::Broken(
+                    "the response does not match the requested range".to_owned(),
+                ));
             }
             target.write_all(&part).await?;
             (received, failures) = (end, 0);
@@ -125,7 +129,8 @@ impl Http {
         Ok(target.flush().await?)
     }
 
-    /// One attempt. None: it failed, and the next one is due now.
+    /// Makes one attempt to transfer a part. After a failure, waits out the backoff and returns
+    /// `None` so that the caller retries.
     async fn transfer(
         &self,
         request: request::Builder,
@@ -133,9 +138,11 @@ impl Http {
         failures: &mut u32,
     ) -> Result<Option<Bytes>, TransferError> {
         let why = match timeout(PART_TIMEOUT, self.transport.send(request, body)).await {
-            Ok(Answer::Said { status, body }) if status.is_success() => return Ok(Some(body)),
-            Ok(Answer::Said { status, .. }) => format!("status {status}"),
-            Ok(Answer::Nobody(why)) => why,
+            Ok(CallResult::Responded { status, body }) if status.is_success() => {
+                return Ok(Some(body));
+            }
+            Ok(CallResult::Responded { status, .. }) => format!("status {status}"),
+            Ok(CallResult::NoResponse(why)) => why,
             Err(elapsed) => elapsed.to_string(),
         };
         *failures += 1;

@@ -1,4 +1,4 @@
-//! Reports: any user files them, and moderators resolve them.
+//! Abuse reports, which any user can file and moderators resolve.
 
 use ::http::Method;
 use serde::{Deserialize, Serialize};
@@ -7,10 +7,10 @@ use wire::ConversationId;
 
 use super::{Http, HttpError, encode};
 
-/// It may be empty before the end.
+/// A page of reports. A page may be empty even if more pages follow.
 #[derive(Clone, Debug, Deserialize)]
 pub struct ReportPage {
-    /// Newest first.
+    /// The reports, newest first.
     pub reports: Vec<Report>,
     /// The cursor of the next page.
     pub next: Option<String>,
@@ -19,28 +19,28 @@ pub struct ReportPage {
 /// A reported message, as moderators see it.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Report {
-    /// For [`Http::resolve_report`].
+    /// The id to pass to [`Http::resolve_report`].
     pub report_id: String,
-    /// Where the message stands.
+    /// The conversation that contains the message.
     pub conversation_id: ConversationId,
-    /// Its place there.
+    /// The message's sequence number.
     pub seq: u64,
-    /// Its author.
+    /// The message's author.
     pub sender: String,
-    /// None for an automatic rule.
+    /// The reporting user, or `None` if an automatic rule filed the report.
     pub reporter: Option<String>,
-    /// The reporter's, or the rule's name.
+    /// The reason given by the reporter, or the name of the rule.
     pub reason: String,
-    /// The reporter's own words.
+    /// The reporter's free-text comment.
     pub note: Option<String>,
-    /// None once it is erased.
+    /// A copy of the message, or `None` once the copy has been erased.
     pub message: Option<Evidence>,
 }
 
-/// A copy that later edits and deletions do not touch.
+/// A copy of a reported message, unaffected by later edits and deletions.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Evidence {
-    /// As it was at the report.
+    /// The message body at the time of the report.
     pub body: String,
 }
 
@@ -48,26 +48,26 @@ pub struct Evidence {
 #[derive(Clone, Debug, Serialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
 pub enum ReportAction {
-    /// Only resolves the report.
+    /// Resolves the report without further action.
     Dismiss,
-    /// Deletes it for everyone.
+    /// Deletes the message for everyone.
     DeleteMessage,
-    /// Posts a held message again.
+    /// Reposts a message that was held for review.
     Release,
-    /// Shuts its sender out.
+    /// Suspends the message's sender.
     SuspendUser {
-        /// They see it.
+        /// The reason shown to the suspended user.
         reason: String,
-        /// None: until [`Http::reinstate`].
+        /// Duration in seconds. `None` suspends the user until [`Http::reinstate`] is called.
         duration_s: Option<u32>,
     },
 }
 
 impl Http {
-    /// Reports a message, and gives the report's id.
+    /// Reports a message and returns the report's id.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn report(
         &self,
         conversation: ConversationId,
@@ -84,19 +84,19 @@ impl Http {
         Ok(self.post::<Created>("/v1/reports", &body).await?.report_id)
     }
 
-    /// A page of the reports that wait. For moderators.
+    /// Fetches a page of unresolved reports. Requires a moderator.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn open_reports(&self, cursor: Option<&str>) -> Result<ReportPage, HttpError> {
         let cursor = cursor.map(|cursor| format!("&cursor={}", encode(cursor))).unwrap_or_default();
         self.get(&format!("/v1/moderation/reports?state=open{cursor}")).await
     }
 
-    /// Acts on a report; further actions may follow. For moderators.
+    /// Applies an action to a report. Further actions can be applied later. Requires a moderator.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn resolve_report(
         &self,
         id: &str,
@@ -105,10 +105,10 @@ impl Http {
         self.post(&format!("/v1/moderation/reports/{}", encode(id)), action).await
     }
 
-    /// Lifts a suspension. For moderators.
+    /// Lifts a user's suspension. Requires a moderator.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn reinstate(&self, user: &str) -> Result<(), HttpError> {
         self.done(Method::DELETE, &format!("/v1/moderation/suspensions/{}", encode(user))).await
     }

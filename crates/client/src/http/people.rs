@@ -1,4 +1,4 @@
-//! Users: what they say of themselves, whom they block, what they want of their conversations.
+//! User profiles, blocks and per-conversation settings.
 
 use ::http::Method;
 use wire::ConversationId;
@@ -11,35 +11,35 @@ use wire::client::person::{
 use super::{Http, HttpError, encode, print};
 
 impl Http {
-    /// The user's own profile and settings.
+    /// Fetches the user's own profile and settings.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn me(&self) -> Result<MePayload, HttpError> {
         self.get("/v1/users/me").await
     }
 
-    /// How much the user may ask.
+    /// Fetches the user's rate limits.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn limits(&self) -> Result<LimitsResponse, HttpError> {
         self.get("/v1/limits").await
     }
 
-    /// Changes any part of the user's own profile and settings.
+    /// Partially updates the user's own profile and settings.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn change_me(&self, patch: &PatchMe) -> Result<MePayload, HttpError> {
         self.request(Method::PATCH, "/v1/users/me", Some(print(patch))).await
     }
 
-    /// What these users say of themselves; at most [`wire::limits::USERS_PER_REQUEST`]. Those whose
-    /// home does not answer now are left out.
+    /// Fetches the profiles of up to [`wire::limits::USERS_PER_REQUEST`] users. Users whose home is
+    /// currently unavailable are omitted.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn users(&self, users: &[String]) -> Result<Vec<UserPayload>, HttpError> {
         if users.is_empty() {
             return Ok(Vec::new());
@@ -49,38 +49,38 @@ impl Http {
         Ok(found.users)
     }
 
-    /// The people of the user's tenant whose name or id begins so; at most
-    /// [`wire::limits::PEOPLE_FOUND`].
+    /// Finds up to [`wire::limits::PEOPLE_FOUND`] users in the tenant whose name or id starts with
+    /// `begins`.
     ///
     /// # Errors
-    /// [`HttpError`]; `forbidden` when the tenant has no directory.
+    /// See [`HttpError`]. Fails with `forbidden` if the tenant has no user directory.
     pub async fn find_users(&self, begins: &str) -> Result<Vec<UserPayload>, HttpError> {
         let path = format!("/v1/users?query={}", encode(begins));
         Ok(self.get::<UsersResponse>(&path).await?.users)
     }
 
-    /// Whom the user blocks.
+    /// Lists the ids of the users that this user has blocked.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn blocks(&self) -> Result<Vec<String>, HttpError> {
         Ok(self.get::<BlocksResponse>("/v1/blocks").await?.user_ids)
     }
 
-    /// Blocks another user, or no longer. When it is answered, nothing more of theirs comes into the
-    /// direct conversation of the two.
+    /// Blocks or unblocks another user. Once a block has returned, that user can no longer post to
+    /// the direct conversation between the two.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn set_blocked(&self, user: &str, blocked: bool) -> Result<(), HttpError> {
         let method = if blocked { Method::PUT } else { Method::DELETE };
         self.done(method, &format!("/v1/blocks/{}", encode(user))).await
     }
 
-    /// What the user wants of a conversation: any part.
+    /// Partially updates the user's settings for a conversation.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn configure(
         &self,
         conversation: ConversationId,

@@ -1,4 +1,4 @@
-//! Where a device receives pushes while it has no session.
+//! Registration for push notifications, which reach a device while it has no session.
 
 use ::http::Method;
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,7 @@ pub enum PushAddress {
         /// The registration token.
         token: String,
     },
-    /// Apple's push service.
+    /// Apple Push Notification service.
     Apns {
         /// The device token, in hex.
         token: String,
@@ -23,36 +23,36 @@ pub enum PushAddress {
         /// `production` or `sandbox`.
         environment: String,
     },
-    /// RFC 8030.
+    /// Web Push (RFC 8030).
     WebPush {
-        /// Made with [`Http::vapid_key`].
+        /// A subscription created with the key from [`Http::vapid_key`].
         subscription: WebPushSubscription,
     },
 }
 
-/// As a browser's `PushSubscription`.
+/// A Web Push subscription, in the form of a browser's `PushSubscription`.
 #[derive(Clone, Debug, Serialize)]
 pub struct WebPushSubscription {
-    /// A public HTTPS URL.
+    /// The push service's public HTTPS URL for this subscription.
     pub endpoint: String,
-    /// Pushes are encrypted to them.
+    /// The keys used to encrypt notifications.
     pub keys: WebPushKeys,
 }
 
-/// The receiver's keys of RFC 8291, in base64url.
+/// The receiver's encryption keys (RFC 8291), base64url-encoded.
 #[derive(Clone, Debug, Serialize)]
 pub struct WebPushKeys {
-    /// 65 bytes.
+    /// The P-256 public key (65 bytes).
     pub p256dh: String,
-    /// 16 bytes.
+    /// The authentication secret (16 bytes).
     pub auth: String,
 }
 
 impl Http {
-    /// Replaces the device's registration.
+    /// Registers a device for push notifications, replacing any previous registration.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn register_push(
         &self,
         device: &str,
@@ -61,18 +61,18 @@ impl Http {
         self.answer(Method::PUT, &path(device), Some(print(address))).await.map(drop)
     }
 
-    /// Ends the device's pushes. Call it when the user signs out.
+    /// Stops push notifications to a device. Call it when the user signs out.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn unregister_push(&self, device: &str) -> Result<(), HttpError> {
         self.done(Method::DELETE, &path(device)).await
     }
 
-    /// The mesh's public key for Web Push, in base64url.
+    /// Fetches the mesh's VAPID public key for Web Push, base64url-encoded.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn vapid_key(&self) -> Result<String, HttpError> {
         #[derive(Deserialize)]
         struct Key {

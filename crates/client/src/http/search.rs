@@ -1,50 +1,50 @@
-//! Search in the messages that the user may read.
+//! Full-text search over the messages that the user may read.
 
 use serde::Deserialize;
 use wire::ConversationId;
 
 use super::{Http, HttpError, encode};
 
-/// A message must match every field that is set.
+/// A search query. A message must match every field that is set.
 #[derive(Clone, Debug, Default)]
 pub struct Search {
     /// Words, `"phrases"` and `prefixes*`.
     pub text: String,
-    /// Only there.
+    /// Restricts the search to this conversation.
     pub conversation: Option<ConversationId>,
-    /// Only theirs.
+    /// Restricts the search to messages from this user.
     pub sender: Option<String>,
-    /// Exclusive, milliseconds since 1970.
+    /// Exclusive upper bound on the message time, in milliseconds since the Unix epoch.
     pub before_ms: Option<u64>,
-    /// Exclusive, milliseconds since 1970.
+    /// Exclusive lower bound on the message time, in milliseconds since the Unix epoch.
     pub after_ms: Option<u64>,
-    /// Hits a page, 100 at most.
+    /// Number of hits per page, at most 100.
     pub limit: Option<u16>,
-    /// [`SearchPage::next`] of the page before.
+    /// The [`SearchPage::next`] cursor from the previous page.
     pub cursor: Option<String>,
 }
 
-/// The answer to a [`Search`].
+/// One page of results for a [`Search`].
 #[derive(Clone, Debug, Deserialize)]
 pub struct SearchPage {
-    /// Newest first.
+    /// The matching messages, newest first.
     pub hits: Vec<Hit>,
-    /// None on the last page.
+    /// The cursor of the next page, or `None` on the last page.
     pub next: Option<String>,
     /// False when hits may be missing.
     pub complete: bool,
 }
 
-/// A message that matches.
+/// A message that matches the query.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Hit {
-    /// Where it stands.
+    /// The conversation that contains the message.
     pub conversation_id: ConversationId,
-    /// Its place there.
+    /// The message's sequence number.
     pub seq: u64,
-    /// A user id.
+    /// The sender's user id.
     pub sender: String,
-    /// Milliseconds since 1970.
+    /// The message time, in milliseconds since the Unix epoch.
     pub ts_ms: u64,
     /// The text around the matches.
     pub snippet: String,
@@ -53,7 +53,7 @@ pub struct Hit {
 }
 
 impl Hit {
-    /// The snippet, with each match between `open` and `close`.
+    /// Returns the snippet with each match wrapped in `open` and `close`.
     #[must_use]
     pub fn marked(&self, open: &str, close: &str) -> String {
         let (mut text, mut at) = (String::new(), 0);
@@ -68,10 +68,10 @@ impl Hit {
 }
 
 impl Http {
-    /// One page of hits.
+    /// Fetches one page of search results.
     ///
     /// # Errors
-    /// [`HttpError`].
+    /// See [`HttpError`].
     pub async fn search(&self, search: &Search) -> Result<SearchPage, HttpError> {
         let mut path = format!("/v1/search?q={}", encode(&search.text));
         for (name, value) in [

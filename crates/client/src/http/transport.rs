@@ -1,4 +1,4 @@
-//! HTTP/1.1 over the sockets of `net`, connections kept for the next request.
+//! HTTP/1.1 with connection pooling, over the sockets of the `net` crate.
 
 use std::io;
 use std::pin::Pin;
@@ -17,20 +17,21 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use crate::Trust;
 use crate::endpoint::authority;
 
-/// Largest answer that is read, bytes: a page of 200 messages of 16 KiB with room for escapes.
-const ANSWER_BYTES: usize = 16 * 1024 * 1024;
+/// Maximum size of a response body, in bytes. Fits a page of 200 messages of 16 KiB each, with
+/// headroom for JSON escapes.
+const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// What one call came to.
-pub(crate) enum Answer {
-    /// The edge answered.
-    Said {
-        /// Any status.
+/// The result of one HTTP call.
+pub(crate) enum CallResult {
+    /// The server responded.
+    Responded {
+        /// The status code, which may be an error status.
         status: StatusCode,
-        /// All of it.
+        /// The complete body.
         body: Bytes,
     },
-    /// Nobody did; why, for people.
-    Nobody(String),
+    /// No complete response was received. Contains a human-readable reason.
+    NoResponse(String),
 }
 
 #[derive(Clone)]
@@ -54,7 +55,7 @@ impl Transport {
         path: &str,
         token: &str,
         body: Option<Bytes>,
-    ) -> Answer {
+    ) -> CallResult {
         let mut request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", url.trim_end_matches('/')))
@@ -65,20 +66,22 @@ impl Transport {
         self.send(request, body.unwrap_or_default()).await
     }
 
-    /// Adds no token, so it may go to any host.
-    pub(crate) async fn send(&self, request: ::http::request::Builder, body: Bytes) -> Answer {
+    /// Sends a request without adding a token, so it is safe to use with any host.
+    pub(crate) async fn send(&self, request: ::http::request::Builder, body: Bytes) -> CallResult {
         let request = match request.body(body) {
             Ok(request) => request,
-            Err(error) => return Answer::Nobody(format!("not a request: {error}")),
+            Err(error) => return CallResult::NoResponse(format!("invalid request: {error}")),
         };
         let response = match self.open(request).await {
             Ok(response) => response,
-            Err(why) => return Answer::Nobody(why),
+            Err(why) => return CallResult::NoResponse(why),
         };
         let (head, body) = response.into_parts();
-        match Limited::new(body, ANSWER_BYTES).collect().await {
-            Ok(body) => Answer::Said { status: head.status, body: body.to_bytes() },
-            Err(error) => Answer::Nobody(format!("the answer broke off: {error}")),
+        match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
+            Ok(body) => CallResult::Responded { status: head.status, body: body.to_bytes() },
+            Err(error) => {
+                CallResult::NoResponse(format!("failed to read the response body: {error}"))
+            }
         }
     }
 
@@ -88,7 +91,7 @@ impl Transport {
     }
 }
 
-/// hyper's own words say little; the cause at the bottom says it.
+/// Returns the message of the root cause, since hyper's top-level errors are uninformative.
 fn innermost(error: &dyn std::error::Error) -> String {
     let mut deepest = error;
     while let Some(source) = deepest.source() {
@@ -121,15 +124,15 @@ impl tower::Service<Uri> for Connector {
     }
 }
 
-/// A connection to `http://host:port` or `https://host:port`: to the first of its addresses that
-/// answers, and over TLS if the URL says so. Cancel safe.
+/// Connects to `http://host:port` or `https://host:port`, trying each of the host's addresses in
+/// turn. Uses TLS for `https`. Cancel safe.
 ///
 /// # Errors
-/// When no address answers, or the host does not prove its name.
+/// Fails if no address accepts the connection or the host's certificate cannot be verified.
 pub async fn connect(net: &dyn net::Net, trust: &Trust, url: &str) -> io::Result<net::Stream> {
     let edge = authority(url)
         .map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, format!("{url} {why}")))?;
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name resolved to no address");
     for address in net.lookup(&edge.host, edge.port).await? {
         match net.connect(address).await {
             Ok(stream) if edge.tls => return trust.secure(&edge.host, stream).await,
@@ -140,7 +143,7 @@ pub async fn connect(net: &dyn net::Net, trust: &Trust, url: &str) -> io::Result
     Err(last)
 }
 
-/// What hyper wants a connection to be.
+/// Adapts a stream to hyper's connection traits.
 struct Socket(TokioIo<net::Stream>);
 
 impl Connection for Socket {

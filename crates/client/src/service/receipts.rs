@@ -1,12 +1,12 @@
-//! What the program has read and got, on its way to the edge: of each conversation the highest, at
-//! most once a second.
+//! Coalesces read and delivery receipts. Only the highest of each conversation is sent, at most
+//! once per second.
 //!
-//! Nobody acknowledges a receipt. What was said lately is said again in the next session.
+//! Receipts are not acknowledged, so recent ones are resent in the next session.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use wire::ConversationId;
@@ -14,10 +14,11 @@ use wire::client::event::ReceiptKind;
 use wire::client::request::{Request, RequestBody};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Whatever the edge was told longer ago is durable.
-const KEPT: Duration = Duration::from_secs(30);
+/// Receipts sent longer ago than this are assumed to be durable and are not resent.
+const RESEND_WINDOW: Duration = Duration::from_secs(30);
 
-/// Conversations that the program has read: bounded by how many it knows.
+/// Receipt cursors by conversation. Bounded by the number of conversations that the application
+/// knows.
 #[derive(Debug, Default)]
 pub(crate) struct Receipts {
     conversations: Mutex<BTreeMap<ConversationId, Cursors>>,
@@ -33,47 +34,47 @@ struct Cursors {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Cursor {
-    said: u64,
+    recorded: u64,
     sent: u64,
 }
 
 impl Cursors {
-    fn has_news(&self) -> bool {
-        [self.read, self.delivered].iter().any(|cursor| cursor.said > cursor.sent)
+    fn has_unsent(&self) -> bool {
+        [self.read, self.delivered].iter().any(|cursor| cursor.recorded > cursor.sent)
     }
 
     fn due_at(&self, now: Instant) -> Option<Instant> {
-        self.has_news().then(|| self.sent_at.map_or(now, |at| at + INTERVAL))
+        self.has_unsent().then(|| self.sent_at.map_or(now, |at| at + INTERVAL))
     }
 }
 
 impl Receipts {
-    pub(crate) fn say(&self, conversation: ConversationId, kind: ReceiptKind, seq: u64) {
+    pub(crate) fn record(&self, conversation: ConversationId, kind: ReceiptKind, seq: u64) {
         let mut all = self.lock();
         let cursors = all.entry(conversation).or_default();
-        // Whoever has read it has got it.
-        cursors.delivered.said = cursors.delivered.said.max(seq);
+        // A read receipt implies delivery.
+        cursors.delivered.recorded = cursors.delivered.recorded.max(seq);
         if kind == ReceiptKind::Read {
-            cursors.read.said = cursors.read.said.max(seq);
+            cursors.read.recorded = cursors.read.recorded.max(seq);
             cursors.delivered.sent = cursors.delivered.sent.max(seq);
         }
         drop(all);
         self.changed.notify_one();
     }
 
-    /// Begins a session: the last one may not have passed everything on.
+    /// Marks recent receipts for resending, because the previous session may have lost them.
     pub(super) fn begin_session(&self, now: Instant) {
         self.lock().retain(|_, cursors| {
-            let is_late = cursors.sent_at.is_none_or(|at| at + KEPT > now);
-            if is_late {
-                cursors.delivered.sent = cursors.read.said;
+            let is_recent = cursors.sent_at.is_none_or(|at| at + RESEND_WINDOW > now);
+            if is_recent {
+                cursors.delivered.sent = cursors.read.recorded;
                 (cursors.read.sent, cursors.sent_at) = (0, None);
             }
-            is_late || cursors.has_news()
+            is_recent || cursors.has_unsent()
         });
     }
 
-    /// Those that are due.
+    /// Returns the receipts that are due, and marks them as sent.
     pub(super) fn take(&self, now: Instant) -> Vec<Request> {
         let mut requests = Vec::new();
         for (conversation, cursors) in self.lock().iter_mut() {
@@ -85,9 +86,9 @@ impl Receipts {
                 (ReceiptKind::Read, &mut cursors.read),
                 (ReceiptKind::Delivered, &mut cursors.delivered),
             ] {
-                if cursor.said > cursor.sent {
-                    cursor.sent = cursor.said;
-                    let (conversation, seq) = (*conversation, cursor.said);
+                if cursor.recorded > cursor.sent {
+                    cursor.sent = cursor.recorded;
+                    let (conversation, seq) = (*conversation, cursor.recorded);
                     let body = RequestBody::Receipt { conversation, kind, seq };
                     requests.push(Request { id: None, body });
                 }
@@ -96,13 +97,13 @@ impl Receipts {
         requests
     }
 
-    /// When the next one is due.
+    /// Returns when the next receipt is due.
     pub(super) fn wakes_at(&self, now: Instant) -> Option<Instant> {
         self.lock().values().filter_map(|cursors| cursors.due_at(now)).min()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ConversationId, Cursors>> {
-        self.conversations.lock().unwrap_or_else(PoisonError::into_inner)
+        self.conversations.lock()
     }
 }
 
@@ -121,13 +122,13 @@ mod tests {
     }
 
     #[test]
-    fn the_highest_receipt_goes_once_a_second_and_again_in_the_next_session() {
+    fn the_highest_receipt_is_sent_once_per_second_and_again_in_the_next_session() {
         let (receipts, start) = (Receipts::default(), Instant::now());
         let id = ConversationId::from_bytes(&[0x11; 23]).unwrap();
-        receipts.say(id, ReceiptKind::Delivered, 3);
+        receipts.record(id, ReceiptKind::Delivered, 3);
         assert_eq!(taken(&receipts, start), [(ReceiptKind::Delivered, 3)]);
         for seq in [4, 7, 6] {
-            receipts.say(id, ReceiptKind::Read, seq);
+            receipts.record(id, ReceiptKind::Read, seq);
         }
         assert!(taken(&receipts, start).is_empty());
         assert_eq!(receipts.wakes_at(start), Some(start + INTERVAL));
@@ -135,7 +136,7 @@ mod tests {
         assert_eq!(receipts.wakes_at(start), None);
         receipts.begin_session(start + INTERVAL);
         assert_eq!(taken(&receipts, start + INTERVAL), [(ReceiptKind::Read, 7)]);
-        receipts.begin_session(start + INTERVAL + KEPT);
-        assert!(taken(&receipts, start + INTERVAL + KEPT).is_empty());
+        receipts.begin_session(start + INTERVAL + RESEND_WINDOW);
+        assert!(taken(&receipts, start + INTERVAL + RESEND_WINDOW).is_empty());
     }
 }

@@ -1,6 +1,6 @@
-//! One session: what is sent to the socket and when. [`receive`] handles what comes back, [`sync`]
-//! asks for what is missing, [`liveness`] tells when an edge is given up, [`renewal`] keeps the token
-//! fresh.
+//! The send and receive loop of one session. [`receive`] handles incoming frames, [`sync`] requests
+//! missing messages, [`liveness`] decides when to abandon an edge, and [`renewal`] refreshes the
+//! token.
 
 mod liveness;
 mod receive;
@@ -24,48 +24,48 @@ use self::liveness::Liveness;
 use self::sync::Syncs;
 use super::{Service, Session};
 
-/// Most frames that are read before what they caused is written.
+/// Maximum number of frames read before pending output is written.
 const READ_BATCH: usize = 64;
-/// A socket that takes nothing for so long is dead.
+/// The connection counts as dead if a write blocks for this long.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// For the closing handshake.
+/// Timeout of the WebSocket closing handshake.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How a session ended.
-pub(super) enum End {
-    /// By the program.
+/// The reason a session ended.
+pub(super) enum SessionEnd {
+    /// The application closed the client.
     Closed,
-    /// For good, by the edge.
+    /// The edge ended the session permanently.
     Final(String),
-    /// Broken.
+    /// The connection failed.
     Lost(String),
-    /// The edge talks, but nothing comes through it.
+    /// The edge is responsive, but no message is acknowledged through it.
     Stalled(String),
-    /// The edge asked us to go.
-    Sent { why: String, alternatives: Vec<String>, not_before: Instant },
+    /// The edge redirected the client, or a closer edge was found.
+    Redirected { why: String, alternatives: Vec<String>, not_before: Instant },
 }
 
 type Socket = WebSocketStream<net::Stream>;
-/// The edge to which the client goes before this one is lost.
-type Better<'a> = Fuse<BoxFuture<'a, String>>;
+/// Resolves to a better edge that the client should switch to while the current one still works.
+type BetterEdge<'a> = Fuse<BoxFuture<'a, String>>;
 
-/// State that ends with the session.
-struct Live {
+/// State that lives only as long as the session.
+struct SessionState {
     liveness: Liveness,
     syncs: Syncs,
     goaway: Option<(Instant, GoawayPayload)>,
-    /// Of the session that this one takes the place of, until it is shown.
+    /// The previous session's resume ticket, until it has been sent.
     ticket: Option<String>,
     renewals: BoxStream<'static, String>,
-    /// One of them, until it is sent.
+    /// A renewed token that has yet to be sent.
     fresh_token: Option<String>,
 }
 
 impl Service {
-    /// Serves the session to its end.
-    pub(super) async fn serve(&mut self, session: Session) -> End {
+    /// Runs the session until it ends.
+    pub(super) async fn serve(&mut self, session: Session) -> SessionEnd {
         let now = Instant::now();
-        let mut live = Live {
+        let mut live = SessionState {
             liveness: Liveness::new(
                 Duration::from_millis(session.hello.heartbeat_ms.max(1_000)),
                 self.options.silence_max,
@@ -84,7 +84,7 @@ impl Service {
             ticket: self.ticket.replace(session.hello.resume).filter(|ticket| !ticket.is_empty()),
         };
         self.inputs.receipts.begin_session(now);
-        self.want_everything();
+        self.resync_all();
         self.inputs.presences.begin_session();
         let (mut sink, mut stream) = session.socket.split();
         let endpoints = self.options.endpoints.clone();
@@ -97,26 +97,26 @@ impl Service {
                 break end;
             }
         };
-        if matches!(end, End::Closed | End::Sent { .. }) {
-            // Politeness: a socket that does not take it is dropped all the same.
+        if matches!(end, SessionEnd::Closed | SessionEnd::Redirected { .. }) {
+            // Closing gracefully is best effort: the socket is dropped either way.
             let _ = timeout(CLOSE_TIMEOUT, sink.close()).await;
         }
         match (end, live.goaway) {
-            (End::Lost(_), Some((not_before, goaway))) => sent(not_before, goaway),
+            (SessionEnd::Lost(_), Some((not_before, goaway))) => sent(not_before, goaway),
             (end, _) => end,
         }
     }
 
-    /// Sends everything that may be sent now.
+    /// Sends all frames that are ready.
     async fn write(
         &mut self,
         sink: &mut SplitSink<Socket, Message>,
-        live: &mut Live,
-    ) -> Result<(), End> {
+        live: &mut SessionState,
+    ) -> Result<(), SessionEnd> {
         let now = Instant::now();
         let mut sent_any = false;
         let sending = async {
-            // It counts only as the first frame.
+            // `resume` is only valid as the first frame.
             if let Some(resume) = self.next_resume(live) {
                 sink.feed(Message::text(resume.to_json())).await?;
                 sent_any = true;
@@ -151,29 +151,30 @@ impl Service {
                 sink.feed(Message::text(ping.to_json())).await?;
                 sent_any = true;
             }
-            // Also carries what tungstenite queued by itself: answers to pings and closes.
+            // This also flushes the replies to pings and close frames that tungstenite queued
+            // itself.
             sink.flush().await
         };
         match timeout(WRITE_TIMEOUT, sending).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => return Err(End::Lost(words(&error))),
-            Err(_) => return Err(End::Lost("the edge takes nothing".into())),
+            Ok(Err(error)) => return Err(SessionEnd::Lost(describe_error(&error))),
+            Err(_) => return Err(SessionEnd::Lost("timed out writing to the edge".into())),
         }
         if sent_any {
             live.liveness.sent(now);
         }
-        let owed = self.outbox.is_owed() || live.syncs.are_open();
+        let owed = self.outbox.has_in_flight() || live.syncs.are_open();
         live.liveness.waits(owed, !self.outbox.is_empty(), now);
         Ok(())
     }
 
-    /// Waits until something happens, and handles it.
+    /// Waits for the next frame, input or timer and handles it.
     async fn wait(
         &mut self,
         stream: &mut SplitStream<Socket>,
-        live: &mut Live,
-        better: &mut Better<'_>,
-    ) -> Result<(), End> {
+        live: &mut SessionState,
+        better: &mut BetterEdge<'_>,
+    ) -> Result<(), SessionEnd> {
         let wakes_at = self.wakes_at(live);
         let events = self.events.clone();
         let cancel = self.inputs.cancel.clone();
@@ -195,27 +196,28 @@ impl Service {
                         self.accept(draft);
                     }
                 }
-                None => return Err(End::Closed),
+                None => return Err(SessionEnd::Closed),
             },
             Some(token) = live.renewals.next() => live.fresh_token = Some(token),
             () = follows.changed.notified() => self.follow(),
             () = typing.changed.notified() => {}
             () = receipts.changed.notified() => {}
             () = presences.changed.notified() => {}
-            // The messages left at the edge are in `pending_syncs`: the next turn asks for them.
+            // The dropped messages are recorded in `pending_syncs`, so the next iteration requests
+            // them.
             () = events.room() => self.starved = false,
             () = pin!(sleep_until(wakes_at)) => self.check_time(live)?,
-            edge = better, if !better.is_terminated() => return Err(End::Sent {
-                why: format!("{edge} is nearer now"),
+            edge = better, if !better.is_terminated() => return Err(SessionEnd::Redirected {
+                why: format!("switching to the closer edge {edge}"),
                 alternatives: vec![edge],
                 not_before: Instant::now(),
             }),
-            () = cancel.cancelled() => return Err(End::Closed),
+            () = cancel.cancelled() => return Err(SessionEnd::Closed),
         }
         Ok(())
     }
 
-    fn wakes_at(&self, live: &Live) -> Instant {
+    fn wakes_at(&self, live: &SessionState) -> Instant {
         let sync = self.may_sync().then_some(live.syncs.not_before);
         let leave = live.goaway.as_ref().map(|(at, _)| *at);
         let receipts = self.inputs.receipts.wakes_at(Instant::now());
@@ -223,14 +225,16 @@ impl Service {
         wakes.fold(live.liveness.wakes_at(), Instant::min)
     }
 
-    fn check_time(&mut self, live: &mut Live) -> Result<(), End> {
+    fn check_time(&mut self, live: &mut SessionState) -> Result<(), SessionEnd> {
         let now = Instant::now();
         if live.liveness.stalled_at().is_some_and(|at| at <= now) {
             self.stalls += 1;
-            return Err(End::Stalled("nothing is acknowledged through this edge".into()));
+            return Err(SessionEnd::Stalled(
+                "no messages are being acknowledged through this edge".into(),
+            ));
         }
         if now >= live.liveness.lost_at() {
-            return Err(End::Lost(format!(
+            return Err(SessionEnd::Lost(format!(
                 "the edge was silent for {} s",
                 live.liveness.silence_timeout().as_secs()
             )));
@@ -245,12 +249,12 @@ impl Service {
     }
 }
 
-fn sent(not_before: Instant, goaway: GoawayPayload) -> End {
-    let why = format!("the edge sends its sessions elsewhere: {}", goaway.reason);
-    End::Sent { why, alternatives: goaway.alternatives, not_before }
+fn sent(not_before: Instant, goaway: GoawayPayload) -> SessionEnd {
+    let why = format!("the edge redirected the session: {}", goaway.reason);
+    SessionEnd::Redirected { why, alternatives: goaway.alternatives, not_before }
 }
 
-fn words(error: &tungstenite::Error) -> String {
+fn describe_error(error: &tungstenite::Error) -> String {
     match error {
         tungstenite::Error::Io(error) => error.to_string(),
         tungstenite::Error::ConnectionClosed

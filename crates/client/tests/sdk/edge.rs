@@ -1,4 +1,4 @@
-//! An edge that does what the test says, over a real socket.
+//! A fake edge on a real socket, scripted by the test.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Edge {
     listener: net::Listener,
     pub url: String,
-    /// What a client must show.
+    /// The token that a client must present.
     pub token: String,
 }
 
@@ -34,17 +34,17 @@ impl Edge {
     async fn stream(&mut self) -> net::Stream {
         tokio::time::timeout(TIMEOUT, self.listener.accept())
             .await
-            .expect("a client comes")
+            .expect("a client connects")
             .unwrap()
             .0
     }
 
-    /// Lets the next client in and says hello.
+    /// Accepts the next client and sends `hello`.
     pub async fn admit(&mut self) -> Conn {
         self.admit_with("").await
     }
 
-    /// The same with a ticket to go on with.
+    /// Like `admit`, but includes a resume ticket in `hello`.
     pub async fn admit_with(&mut self, ticket: &str) -> Conn {
         let stream = self.stream().await;
         #[allow(clippy::result_large_err, reason = "the library's own signature")]
@@ -55,7 +55,7 @@ impl Edge {
             Ok::<_, ErrorResponse>(response)
         };
         let mut conn = Conn(accept_hdr_async(stream, select).await.unwrap());
-        conn.say(json!({"type": "hello", "payload": {
+        conn.send_frame(json!({"type": "hello", "payload": {
             "session_id": "1", "user_id": "me", "tenant": "demo", "device_id": "d", "region": "here", "edge": "1",
             "server_time_ms": 0, "heartbeat_ms": 30_000, "resume": ticket, "limits": {"frame_bytes": 65536, "body_bytes": 16384},
         }}))
@@ -63,14 +63,14 @@ impl Edge {
         conn
     }
 
-    /// Answers the next request with plain HTTP; gives its head and body.
+    /// Responds to the next request with plain HTTP. Returns the request's head and body.
     pub async fn answer(&mut self, status: &str, body: &Value) -> String {
         let mut stream = self.stream().await;
         let mut heard = Vec::new();
         while !is_whole(&heard) {
             let mut chunk = [0; 4096];
             let n = stream.read(&mut chunk).await.unwrap();
-            assert_ne!(n, 0, "the request breaks off");
+            assert_ne!(n, 0, "the request is truncated");
             heard.extend_from_slice(&chunk[..n]);
         }
         let body = body.to_string();
@@ -95,53 +95,57 @@ fn is_whole(heard: &[u8]) -> bool {
 }
 
 impl Conn {
-    pub async fn say(&mut self, frame: Value) {
+    pub async fn send_frame(&mut self, frame: Value) {
         self.0.send(Message::text(frame.to_string())).await.unwrap();
     }
 
     pub async fn message(&mut self, seq: u64) {
-        self.say(message(seq)).await;
+        self.send_frame(message(seq)).await;
     }
 
     pub async fn ack(&mut self, request: &Value, seq: u64) {
         let payload = json!({"message_id": "m", "seq": seq, "epoch": 1, "ts_ms": 0, "durability": "region", "duplicate": false});
         let cmid = &request["client_msg_id"];
-        self.say(json!({"type": "message.ack", "re": request["id"], "client_msg_id": cmid, "payload": payload})).await;
+        self.send_frame(json!({"type": "message.ack", "re": request["id"], "client_msg_id": cmid, "payload": payload})).await;
     }
 
     pub async fn refuse(&mut self, request: &Value, code: &str) {
         let payload = json!({"code": code, "message": "because", "retry_after_ms": 10});
-        self.say(json!({"type": "error", "re": request["id"], "payload": payload})).await;
+        self.send_frame(json!({"type": "error", "re": request["id"], "payload": payload})).await;
     }
 
-    /// Ends a `sync`.
+    /// Completes a `sync` with `sync.done`.
     pub async fn synced(&mut self, request: &Value, head: u64) {
         let heads = json!({conversation().to_string(): head});
-        self.say(json!({"type": "sync.done", "re": request["id"], "payload": {"heads": heads}}))
-            .await;
+        self.send_frame(
+            json!({"type": "sync.done", "re": request["id"], "payload": {"heads": heads}}),
+        )
+        .await;
     }
 
-    /// Ends a `sync`, and says where the conversation stands.
+    /// Completes a `sync`, reporting both the conversation's last `seq` and its last `ver`.
     pub async fn synced_at(&mut self, request: &Value, head_seq: u64, ver: u64) {
         let id = conversation().to_string();
         let payload = json!({"heads": {id.as_str(): head_seq}, "vers": {id.as_str(): ver}});
-        self.say(json!({"type": "sync.done", "re": request["id"], "payload": payload})).await;
+        self.send_frame(json!({"type": "sync.done", "re": request["id"], "payload": payload}))
+            .await;
     }
 
-    /// The change `ver`, which edits message `seq`.
+    /// Sends change `ver`, an edit of message `seq`.
     pub async fn edit(&mut self, seq: u64, ver: u64) {
-        self.say(json!({"type": "message.edited", "conversation_id": conversation(), "payload": {
+        self.send_frame(json!({"type": "message.edited", "conversation_id": conversation(), "payload": {
             "seq": seq, "ver": ver, "epoch": 1, "sender": "you", "ts_ms": 0, "body": format!("edit {ver}"),
         }}))
         .await;
     }
 
-    /// The next frame of the client; pings are skipped.
-    pub async fn hear(&mut self) -> Value {
+    /// Returns the client's next frame, skipping pings.
+    pub async fn recv_frame(&mut self) -> Value {
         loop {
-            let frame =
-                tokio::time::timeout(TIMEOUT, self.0.next()).await.expect("the client speaks");
-            let Message::Text(text) = frame.expect("the client is there").unwrap() else {
+            let frame = tokio::time::timeout(TIMEOUT, self.0.next())
+                .await
+                .expect("the client sends a frame");
+            let Message::Text(text) = frame.expect("the client is connected").unwrap() else {
                 continue;
             };
             let frame: Value = serde_json::from_str(&text).unwrap();
@@ -151,12 +155,13 @@ impl Conn {
         }
     }
 
-    /// The seq after which the client asks, in the next frame.
-    pub async fn hear_sync(&mut self) -> (Value, u64) {
-        let frame = self.hear().await;
+    /// Expects a `sync` as the next frame. Returns the frame and the `seq` that it syncs after.
+    pub async fn recv_sync(&mut self) -> (Value, u64) {
+        let frame = self.recv_frame().await;
         assert_eq!(frame["type"], "sync", "{frame}");
-        let after =
-            frame["payload"]["after"][conversation().to_string()].as_u64().expect("asks about it");
+        let after = frame["payload"]["after"][conversation().to_string()]
+            .as_u64()
+            .expect("the sync includes the conversation");
         (frame, after)
     }
 }
@@ -169,7 +174,7 @@ pub fn message(seq: u64) -> Value {
     message_at(seq, seq + 1)
 }
 
-/// The message `seq`, which is the change `ver`.
+/// Builds the frame for message `seq` as change `ver`.
 pub fn message_at(seq: u64, ver: u64) -> Value {
     json!({"id": "x", "type": "message.new", "conversation_id": conversation(), "payload": {
         "message_id": "m", "seq": seq, "ver": ver, "epoch": 1, "sender": "you", "device_id": "", "ts_ms": 0,
@@ -195,17 +200,17 @@ pub fn connect(edges: &[&Edge]) -> (Client, Events) {
     Client::connect(options(edges))
 }
 
-/// The next event that `pick` takes.
+/// Returns the next event for which `pick` returns `Some`.
 pub async fn event<T>(events: &mut Events, pick: impl Fn(Event) -> Option<T>) -> T {
     loop {
-        let event = tokio::time::timeout(TIMEOUT, events.next()).await.expect("an event comes");
-        if let Some(picked) = pick(event.expect("the client lives")) {
+        let event = tokio::time::timeout(TIMEOUT, events.next()).await.expect("an event arrives");
+        if let Some(picked) = pick(event.expect("the client is running")) {
             return picked;
         }
     }
 }
 
-/// The next `n` messages' seqs.
+/// Returns the `seq` of each of the next `n` messages.
 pub async fn seqs(events: &mut Events, n: usize) -> Vec<u64> {
     let mut seqs = Vec::new();
     while seqs.len() < n {
@@ -220,7 +225,7 @@ pub async fn seqs(events: &mut Events, n: usize) -> Vec<u64> {
     seqs
 }
 
-/// Answers every request for `/v1/config` after a pause, until it is aborted.
+/// Starts an edge that responds to every `/v1/config` request after a delay, until it is aborted.
 pub async fn distant_edge(
     pause: Duration,
     named: Vec<String>,

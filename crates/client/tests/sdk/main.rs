@@ -1,4 +1,4 @@
-//! The SDK against an edge that misbehaves on purpose.
+//! Tests the SDK against a deliberately misbehaving edge.
 
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
@@ -17,7 +17,7 @@ use serde_json::json;
 use wire::ErrorCode;
 
 #[tokio::test]
-async fn an_unacknowledged_message_is_sent_again_unchanged_after_a_break() {
+async fn an_unacknowledged_message_is_resent_unchanged_after_a_disconnect() {
     let mut edge = Edge::start().await;
     let (client, _events) = connect(&[&edge]);
     let first = tokio::spawn({
@@ -25,18 +25,18 @@ async fn an_unacknowledged_message_is_sent_again_unchanged_after_a_break() {
         async move { client.send(conversation(), "one").await }
     });
     let mut conn = edge.admit().await;
-    let sent = conn.hear().await;
+    let sent = conn.recv_frame().await;
     assert_eq!((&sent["type"], &sent["payload"]["body"]), (&json!("message.send"), &json!("one")));
     drop(conn);
     let mut conn = edge.admit().await;
-    assert_eq!(conn.hear().await, sent);
+    assert_eq!(conn.recv_frame().await, sent);
     conn.ack(&sent, 1).await;
     conn.ack(&sent, 1).await;
     assert_eq!(first.await.unwrap().unwrap().seq, 1);
 }
 
 #[tokio::test]
-async fn messages_of_one_conversation_wait_for_each_other_and_keep_their_order() {
+async fn messages_of_one_conversation_are_sent_one_at_a_time_in_order() {
     let mut edge = Edge::start().await;
     let (client, _events) = connect(&[&edge]);
     let mut pending = Vec::new();
@@ -46,11 +46,11 @@ async fn messages_of_one_conversation_wait_for_each_other_and_keep_their_order()
     }
     let mut conn = edge.admit().await;
     for n in 0..3 {
-        let sent = conn.hear().await;
+        let sent = conn.recv_frame().await;
         assert_eq!(sent["payload"]["body"], n.to_string());
         conn.refuse(&sent, "home_unavailable").await;
-        let again = conn.hear().await;
-        assert_eq!(again, sent, "a retryable refusal is no outcome");
+        let again = conn.recv_frame().await;
+        assert_eq!(again, sent, "a retryable rejection causes a resend");
         conn.ack(&sent, n + 1).await;
     }
     for (pending, n) in pending.into_iter().zip(1..) {
@@ -59,25 +59,25 @@ async fn messages_of_one_conversation_wait_for_each_other_and_keep_their_order()
 }
 
 #[tokio::test]
-async fn a_user_who_sends_too_fast_is_told_and_loses_nothing() {
+async fn a_rate_limited_user_is_notified_and_loses_no_messages() {
     let mut edge = Edge::start().await;
     let (client, mut events) = connect(&[&edge]);
     let sending = tokio::spawn(async move { client.send(conversation(), "one").await });
     let mut conn = edge.admit().await;
-    let sent = conn.hear().await;
+    let sent = conn.recv_frame().await;
     conn.refuse(&sent, "rate_limited").await;
     let pause = event(&mut events, |event| match event {
         Event::RateLimited { retry_after } => Some(retry_after),
         _ => None,
     });
     assert_eq!(pause.await, Duration::from_millis(10));
-    assert_eq!(conn.hear().await, sent);
+    assert_eq!(conn.recv_frame().await, sent);
     conn.ack(&sent, 1).await;
     assert_eq!(sending.await.unwrap().unwrap().seq, 1);
 }
 
 #[tokio::test]
-async fn a_final_refusal_is_told_and_the_next_message_goes_on() {
+async fn a_permanent_rejection_is_reported_and_the_next_message_is_sent() {
     let mut edge = Edge::start().await;
     let (client, _events) = connect(&[&edge]);
     let sending = tokio::spawn(async move {
@@ -85,9 +85,9 @@ async fn a_final_refusal_is_told_and_the_next_message_goes_on() {
         (first, client.send(conversation(), "two").await, client.send(conversation(), "").await)
     });
     let mut conn = edge.admit().await;
-    let sent = conn.hear().await;
+    let sent = conn.recv_frame().await;
     conn.refuse(&sent, "not_a_member").await;
-    let sent = conn.hear().await;
+    let sent = conn.recv_frame().await;
     conn.ack(&sent, 1).await;
     let (first, second, empty) = sending.await.unwrap();
     assert!(matches!(first, Err(SendError::Refused { code: ErrorCode::NotAMember, .. })));
@@ -99,14 +99,14 @@ async fn a_final_refusal_is_told_and_the_next_message_goes_on() {
 }
 
 #[tokio::test]
-async fn duplicates_are_dropped_and_a_hole_is_repaired_before_anything_later() {
+async fn duplicates_are_dropped_and_a_gap_is_repaired_before_later_messages() {
     let mut edge = Edge::start().await;
     let (_client, mut events) = connect(&[&edge]);
     let mut conn = edge.admit().await;
     for seq in [5, 6, 6, 5, 9, 10] {
         conn.message(seq).await;
     }
-    let (sync, after) = conn.hear_sync().await;
+    let (sync, after) = conn.recv_sync().await;
     assert_eq!(after, 6);
     for seq in [7, 8, 9, 11] {
         conn.message(seq).await;
@@ -116,15 +116,15 @@ async fn duplicates_are_dropped_and_a_hole_is_repaired_before_anything_later() {
 }
 
 #[tokio::test]
-async fn a_refused_repair_is_asked_for_again() {
+async fn a_rejected_repair_is_requested_again() {
     let mut edge = Edge::start().await;
     let (_client, mut events) = connect(&[&edge]);
     let mut conn = edge.admit().await;
     conn.message(1).await;
     conn.message(3).await;
-    let (sync, _) = conn.hear_sync().await;
+    let (sync, _) = conn.recv_sync().await;
     conn.refuse(&sync, "home_unavailable").await;
-    let (sync, after) = conn.hear_sync().await;
+    let (sync, after) = conn.recv_sync().await;
     assert_eq!(after, 1);
     conn.message(2).await;
     conn.synced(&sync, 3).await;
@@ -132,19 +132,19 @@ async fn a_refused_repair_is_asked_for_again() {
 }
 
 #[tokio::test]
-async fn after_a_reconnect_the_client_asks_for_what_it_missed_at_the_next_edge() {
+async fn the_client_requests_missed_messages_from_the_next_edge_after_a_reconnect() {
     let (mut first, mut second) = (Edge::start().await, Edge::start().await);
     let (client, mut events) = connect(&[&first, &second]);
     client.follow(conversation(), 0).unwrap();
     let mut conn = first.admit().await;
-    let (sync, after) = conn.hear_sync().await;
+    let (sync, after) = conn.recv_sync().await;
     assert_eq!(after, 0);
     conn.message(1).await;
     conn.synced(&sync, 1).await;
     assert_eq!(seqs(&mut events, 1).await, [1]);
     drop((conn, first));
     let mut conn = second.admit().await;
-    let (sync, after) = conn.hear_sync().await;
+    let (sync, after) = conn.recv_sync().await;
     assert_eq!(after, 1);
     conn.message(3).await;
     conn.message(2).await;
@@ -154,17 +154,17 @@ async fn after_a_reconnect_the_client_asks_for_what_it_missed_at_the_next_edge()
     assert!(matches!(client.state(), State::Connected { edge, .. } if edge == second.url));
 }
 
-/// What the simulator found (seed 1001563): a message that came with the hello said where delivery
-/// starts.
+/// Regression test for simulator seed 1001563: a message that arrived together with `hello`
+/// determined where delivery started.
 #[tokio::test]
-async fn what_is_followed_counts_before_the_first_message_that_comes() {
+async fn a_follow_cursor_takes_precedence_over_the_first_live_message() {
     for _ in 0..20 {
         let mut edge = Edge::start().await;
         let (client, mut events) = connect(&[&edge]);
         client.follow(conversation(), 1).unwrap();
         let mut conn = edge.admit().await;
         conn.message(4).await;
-        let (sync, after) = conn.hear_sync().await;
+        let (sync, after) = conn.recv_sync().await;
         assert_eq!(after, 1);
         conn.message(2).await;
         conn.message(3).await;
@@ -174,12 +174,12 @@ async fn what_is_followed_counts_before_the_first_message_that_comes() {
 }
 
 #[tokio::test]
-async fn the_next_session_shows_the_ticket_of_the_last_and_brings_what_was_edited_meanwhile() {
+async fn the_next_session_resumes_with_the_ticket_and_delivers_missed_edits() {
     let (mut first, mut second) = (Edge::start().await, Edge::start().await);
     let (client, mut events) = connect(&[&first, &second]);
     client.follow(conversation(), 0).unwrap();
     let mut conn = first.admit_with("one").await;
-    let (sync, _) = conn.hear_sync().await;
+    let (sync, _) = conn.recv_sync().await;
     // Message n is change n + 1.
     conn.message(1).await;
     conn.synced_at(&sync, 1, 2).await;
@@ -191,21 +191,21 @@ async fn the_next_session_shows_the_ticket_of_the_last_and_brings_what_was_edite
     assert_eq!(event(&mut events, edits).await, 3);
     drop((conn, first));
 
-    // Meanwhile message 1 was edited twice, and message 2 sent.
+    // While the client was disconnected, message 1 was edited twice and message 2 was sent.
     let mut conn = second.admit_with("two").await;
-    let resume = conn.hear().await;
+    let resume = conn.recv_frame().await;
     let id = conversation().to_string();
     let asked = (&resume["type"], &resume["payload"]["ticket"], &resume["payload"]["after"][&id]);
     assert_eq!(asked, (&json!("resume"), &json!("one"), &json!(1)));
-    conn.say(edge::message_at(2, 6)).await;
+    conn.send_frame(edge::message_at(2, 6)).await;
     conn.edit(2, 7).await;
     conn.synced_at(&resume, 2, 6).await;
-    let changes = conn.hear().await;
+    let changes = conn.recv_frame().await;
     let asked = (&changes["type"], &changes["payload"]["after_ver"][&id]);
     assert_eq!(asked, (&json!("sync"), &json!(3)));
     conn.edit(1, 4).await;
     conn.edit(1, 5).await;
-    conn.say(edge::message_at(2, 6)).await;
+    conn.send_frame(edge::message_at(2, 6)).await;
     conn.edit(2, 7).await;
     conn.synced_at(&changes, 2, 7).await;
     conn.edit(1, 8).await;
@@ -213,24 +213,24 @@ async fn the_next_session_shows_the_ticket_of_the_last_and_brings_what_was_edite
         assert_eq!(event(&mut events, edits).await, ver);
     }
 
-    // A ticket that is not taken costs nothing: everything is asked for with a sync.
+    // If the ticket is rejected, the client falls back to a sync and loses nothing.
     drop(conn);
     let mut conn = second.admit_with("three").await;
-    let resume = conn.hear().await;
+    let resume = conn.recv_frame().await;
     assert_eq!(resume["payload"]["ticket"], "two");
     conn.refuse(&resume, "resume_invalid").await;
-    assert_eq!(conn.hear_sync().await.1, 2);
+    assert_eq!(conn.recv_sync().await.1, 2);
 }
 
 #[tokio::test]
-async fn goaway_leads_to_the_alternative_it_names() {
+async fn goaway_redirects_the_client_to_the_given_alternative() {
     let (mut first, mut second) = (Edge::start().await, Edge::start().await);
     let (client, mut events) = connect(&[&first]);
     let mut conn = first.admit().await;
     let alternatives = [&second.url];
     let payload =
         json!({"reconnect_after_ms": 20, "alternatives": alternatives, "reason": "draining"});
-    conn.say(json!({"type": "goaway", "payload": payload})).await;
+    conn.send_frame(json!({"type": "goaway", "payload": payload})).await;
     let _conn = second.admit().await;
     let why = event(&mut events, |event| match event {
         Event::Disconnected { why } => Some(why),
@@ -240,7 +240,7 @@ async fn goaway_leads_to_the_alternative_it_names() {
     client.ready().await.unwrap();
 }
 
-/// The first edge, until the program hears of a better one.
+/// Returns the first edge until a better one arrives on the channel.
 struct Roaming(String, tokio::sync::Mutex<tokio::sync::mpsc::Receiver<String>>);
 
 #[async_trait::async_trait]
@@ -258,23 +258,23 @@ impl Endpoints for Roaming {
 }
 
 #[tokio::test]
-async fn a_client_goes_to_a_better_edge_and_loses_nothing_on_the_way() {
+async fn a_client_switches_to_a_better_edge_without_losing_messages() {
     let (mut far, mut near) = (Edge::start().await, Edge::start().await);
     let (found, better) = tokio::sync::mpsc::channel(1);
     let endpoints = Arc::new(Roaming(far.url.clone(), tokio::sync::Mutex::new(better)));
     let (client, _events) = Client::connect(Options { endpoints, ..options(&[]) });
     let sending = tokio::spawn(async move { client.send(conversation(), "one").await });
     let mut conn = far.admit().await;
-    let sent = conn.hear().await;
+    let sent = conn.recv_frame().await;
     found.send(near.url.clone()).await.unwrap();
     let mut conn = near.admit().await;
-    assert_eq!(conn.hear().await, sent);
+    assert_eq!(conn.recv_frame().await, sent);
     conn.ack(&sent, 1).await;
     assert_eq!(sending.await.unwrap().unwrap().seq, 1);
 }
 
 #[tokio::test]
-async fn an_edge_of_the_wrong_zone_names_the_right_one() {
+async fn an_edge_in_the_wrong_zone_redirects_to_the_right_one() {
     let (mut wrong, mut right) = (Edge::start().await, Edge::start().await);
     let (client, _events) = connect(&[&wrong]);
     let problem = json!({"type": "about:blank", "title": "t", "status": 421, "code": "wrong_zone", "detail": "not here",
@@ -285,7 +285,7 @@ async fn an_edge_of_the_wrong_zone_names_the_right_one() {
 }
 
 #[tokio::test]
-async fn a_client_that_nobody_lets_in_ends_and_says_why() {
+async fn a_permanently_rejected_client_stops_and_reports_the_reason() {
     let mut edge = Edge::start().await;
     let (client, mut events) = connect(&[&edge]);
     let sending = tokio::spawn({
@@ -304,7 +304,7 @@ async fn a_client_that_nobody_lets_in_ends_and_says_why() {
 }
 
 #[tokio::test]
-async fn a_reader_that_is_slow_holds_up_messages_but_not_acks() {
+async fn a_slow_reader_delays_messages_but_not_acks() {
     let mut edge = Edge::start().await;
     let (client, mut events) = Client::connect(Options { event_messages: 2, ..options(&[&edge]) });
     let mut conn = edge.admit().await;
@@ -312,13 +312,16 @@ async fn a_reader_that_is_slow_holds_up_messages_but_not_acks() {
         conn.message(seq).await;
     }
     let sending = tokio::spawn(async move { (client.send(conversation(), "x").await, client) });
-    let sent = conn.hear().await;
-    assert_eq!(sent["type"], "message.send", "nothing is asked for while there is no room: {sent}");
+    let sent = conn.recv_frame().await;
+    assert_eq!(
+        sent["type"], "message.send",
+        "no sync is sent while the event queue is full: {sent}"
+    );
     conn.ack(&sent, 5).await;
     let (ack, _client) = sending.await.unwrap();
     assert_eq!(ack.unwrap().seq, 5);
     assert_eq!(seqs(&mut events, 2).await, [1, 2]);
-    let (sync, after) = conn.hear_sync().await;
+    let (sync, after) = conn.recv_sync().await;
     assert_eq!(after, 2);
     conn.message(3).await;
     conn.message(4).await;
@@ -327,44 +330,44 @@ async fn a_reader_that_is_slow_holds_up_messages_but_not_acks() {
 }
 
 #[tokio::test]
-async fn an_edge_that_owes_an_ack_and_is_silent_is_left() {
+async fn a_silent_edge_with_an_outstanding_ack_is_abandoned() {
     let (mut deaf, mut good) = (Edge::start().await, Edge::start().await);
     let silence_max = Duration::from_millis(100);
     let (client, _events) = Client::connect(Options { silence_max, ..options(&[&deaf, &good]) });
     let sending = tokio::spawn(async move { client.send(conversation(), "x").await });
     let mut first = deaf.admit().await;
-    let sent = first.hear().await;
-    // It comes back here, the preferred edge, until it is gone.
+    let sent = first.recv_frame().await;
+    // The client would keep reconnecting to its preferred edge, so shut that edge down.
     drop(deaf);
     let mut second = good.admit().await;
-    assert_eq!(second.hear().await, sent);
+    assert_eq!(second.recv_frame().await, sent);
     second.ack(&sent, 1).await;
     assert_eq!(sending.await.unwrap().unwrap().seq, 1);
 }
 
 #[tokio::test]
-async fn an_edge_that_talks_and_acknowledges_nothing_is_left_for_the_next_one() {
+async fn a_responsive_edge_that_acknowledges_nothing_is_abandoned() {
     let (mut cut_off, mut good) = (Edge::start().await, Edge::start().await);
     let stall_max = Duration::from_millis(100);
     let (client, _events) = Client::connect(Options { stall_max, ..options(&[&cut_off, &good]) });
     let sending = tokio::spawn(async move { client.send(conversation(), "x").await });
     let mut first = cut_off.admit().await;
-    let sent = first.hear().await;
+    let sent = first.recv_frame().await;
     first.refuse(&sent, "home_unavailable").await;
     let mut second = good.admit().await;
-    assert_eq!(second.hear().await, sent);
+    assert_eq!(second.recv_frame().await, sent);
     second.ack(&sent, 1).await;
     assert_eq!(sending.await.unwrap().unwrap().seq, 1);
 }
 
 #[tokio::test]
-async fn a_reader_of_acks_skips_messages_and_a_closed_client_is_gone() {
+async fn an_ack_only_client_skips_messages_and_stops_when_closed() {
     let mut edge = Edge::start().await;
     let (client, mut events) = Client::connect(Options { read: Read::Acks, ..options(&[&edge]) });
     let sending = tokio::spawn(async move { (client.send(conversation(), "x").await, client) });
     let mut conn = edge.admit().await;
     conn.message(1).await;
-    let sent = conn.hear().await;
+    let sent = conn.recv_frame().await;
     conn.ack(&sent, 2).await;
     let (ack, client) = sending.await.unwrap();
     assert_eq!(ack.unwrap().seq, 2);
@@ -384,7 +387,7 @@ async fn garbage_from_an_edge_is_skipped() {
         json!({"type": "message.new", "payload": {}}),
         json!({"type": "new", "payload": 1}),
     ] {
-        conn.say(garbage).await;
+        conn.send_frame(garbage).await;
     }
     conn.message(1).await;
     assert_eq!(seqs(&mut events, 1).await, [1]);
@@ -399,9 +402,9 @@ async fn joining_a_conversation_starts_its_delivery_at_the_join() {
         "zone": "z", "home_region": "r", "acting_region": "r", "durability": "region", "epoch": 1,
         "ver": 3, "head_seq": 4, "member_count": 2, "role": "member", "joined_seq": 3});
     for _ in 0..2 {
-        conn.say(json!({"type": "conversation.joined", "conversation_id": conversation(), "payload": group})).await;
+        conn.send_frame(json!({"type": "conversation.joined", "conversation_id": conversation(), "payload": group})).await;
     }
-    let (sync, after) = conn.hear_sync().await;
+    let (sync, after) = conn.recv_sync().await;
     assert_eq!(after, 2);
     conn.message(3).await;
     conn.message(4).await;
@@ -410,7 +413,7 @@ async fn joining_a_conversation_starts_its_delivery_at_the_join() {
 }
 
 #[tokio::test]
-async fn http_goes_to_the_next_edge_and_reads_history_page_by_page() {
+async fn http_fails_over_to_the_next_edge_and_paginates_history() {
     let (mut tired, mut good) = (Edge::start().await, Edge::start().await);
     let dead = Edge::start().await;
     let http = Http::new(&options(&[&dead, &tired, &good]));
@@ -431,7 +434,7 @@ async fn http_goes_to_the_next_edge_and_reads_history_page_by_page() {
 }
 
 #[tokio::test]
-async fn http_says_why_not_and_times_out() {
+async fn http_reports_rejections_and_timeouts() {
     let mut edge = Edge::start().await;
     let http =
         Http::new(&Options { http_timeout: Duration::from_millis(200), ..options(&[&edge]) });
@@ -449,7 +452,7 @@ async fn http_says_why_not_and_times_out() {
 }
 
 #[tokio::test]
-async fn the_nearest_of_the_edges_that_any_of_them_names_comes_first() {
+async fn discovered_edges_are_sorted_nearest_first() {
     let (near, serving) = distant_edge(Duration::ZERO, Vec::new()).await;
     let gone = "http://127.0.0.1:1".to_owned();
     let named = vec![near.clone(), gone.clone()];
@@ -457,7 +460,7 @@ async fn the_nearest_of_the_edges_that_any_of_them_names_comes_first() {
     let seeds = vec![gone.clone(), far.clone()];
     let nearest = Nearest::new(Arc::new(net::OsNet), Trust::system(), seeds);
     let all = [near.clone(), far.clone(), gone.clone()];
-    assert_eq!(nearest.edges().await, all, "who does not answer comes last");
+    assert_eq!(nearest.edges().await, all, "an unresponsive edge is sorted last");
     let seeds = vec![far.clone()];
     let often = Nearest::new(Arc::new(net::OsNet), Trust::system(), seeds)
         .measured_every(Duration::from_millis(50));

@@ -1,4 +1,4 @@
-//! A session outlives its token.
+//! Token renewal within a session.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,14 +7,14 @@ use hearth_client::{Client, Options};
 
 use crate::edge::{Edge, options};
 
-/// The clock of this edge stands at the start of 1970.
+/// Builds a token that expires at `exp`. The fake edge's clock starts at the Unix epoch.
 fn token(exp: u64) -> String {
     let claims = data_encoding::BASE64URL_NOPAD.encode(format!(r#"{{"exp":{exp}}}"#).as_bytes());
     format!("token.{claims}.c2ln")
 }
 
 #[tokio::test]
-async fn a_later_token_is_shown_on_the_same_session_and_the_same_token_is_not() {
+async fn a_newer_token_is_sent_on_the_same_session_but_an_unchanged_one_is_not() {
     let mut edge = Edge::start().await;
     edge.token = token(8);
     let asked = AtomicUsize::new(0);
@@ -24,6 +24,6 @@ async fn a_later_token_is_shown_on_the_same_session_and_the_same_token_is_not() 
     });
     let _client = Client::connect(Options { tokens, ..options(&[&edge]) });
     let mut conn = edge.admit().await;
-    let renew = conn.hear().await;
+    let renew = conn.recv_frame().await;
     assert!(renew["type"] == "token.renew" && renew["payload"]["token"] == token(600), "{renew}");
 }

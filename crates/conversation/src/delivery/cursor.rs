@@ -1,27 +1,29 @@
-//! Where a client stands in all conversations of its user, in a form that the client itself
-//! carries: for those that have no session between two requests.
+//! A client-held cursor over all conversations of a user, for clients that have no session between
+//! requests.
 //!
-//! A user may be in 10,000 conversations, and few of them change within a minute. So a cursor names
-//! the conversations that changed lately, each with the last change that the client has. Of all
-//! others the client has what was decided up to a point in time: within a conversation time never
-//! falls, so the changes after it are those that are missing.
+//! A user may be in 10,000 conversations, but few of them change in any given minute. A cursor
+//! therefore lists only the recently changed conversations, each with the last change that the
+//! client has received. For all others it holds one timestamp, up to which the client has every
+//! change. Timestamps never decrease within a conversation, so the missing changes are exactly
+//! those after it.
 //!
-//! The clocks of two owners differ, and so a new point in time is always [`CLOCKS_DIFFER_MS`] ago.
-//! What is younger is named.
+//! Because the clocks of shard owners differ, a new timestamp is always [`CLOCKS_DIFFER_MS`] in the
+//! past. Conversations with more recent changes are listed explicitly.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use wire::{ConversationId, Durability, Epoch};
 
-/// An edge's clock and an owner's differ by less: each of them is at most a minute off.
+/// Upper bound on the clock skew between an edge and a shard owner. Each clock is off by at most
+/// one minute.
 pub const CLOCKS_DIFFER_MS: u64 = 150_000;
 
-/// Conversations that one cursor names. A client that has missed changes of more, or gets them,
-/// does better to read its inbox: it starts anew.
+/// Maximum number of conversations listed in a cursor. A client that has missed or receives changes
+/// in more conversations should reload its inbox and start over.
 pub const NAMED_MAX: usize = 256;
 
-/// A change of a conversation, and when it was decided.
+/// The `ver`, epoch and timestamp of a change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ChangeAt {
     pub ver: u64,
@@ -29,50 +31,52 @@ pub struct ChangeAt {
     pub ts_ms: u64,
 }
 
-/// Names a conversation among those of one user: half of what is random in its id.
+/// Identifies a conversation among those of one user, using half of the random bytes of its id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-struct Name([u8; 8]);
+struct ConversationKey([u8; 8]);
 
-impl Name {
+impl ConversationKey {
     fn of(conversation: &ConversationId) -> Self {
         let [.., a, b, c, d, e, f, g, h] = conversation.unique;
         Self([a, b, c, d, e, f, g, h])
     }
 }
 
-/// See the module.
+/// A client's position in all conversations of its user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
-    /// Of a conversation that is not named, the client has the changes up to this time, and none
-    /// that is later.
+    /// For conversations not in `named`, the client has exactly the changes up to this time.
     since_ms: u64,
-    /// The last change that it has of the others.
-    named: BTreeMap<Name, (u64, Epoch)>,
+    /// The last change that the client has received in each listed conversation.
+    named: BTreeMap<ConversationKey, (u64, Epoch)>,
 }
 
-/// What a client lacks of one conversation.
+/// The changes of one conversation that a client is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
     Nothing,
-    /// What comes after this `ver`.
+    /// The changes after this `ver`.
     After(u64),
-    /// What comes after the last change that it [has](Has). None after this `ver` is one.
+    /// The changes after the last one that the client has [received](ReceivedUpTo). That change
+    /// must be searched for, and its `ver` is at most `up_to`.
     Search {
         up_to: u64,
-        has: Has,
+        has: ReceivedUpTo,
     },
 }
 
-/// Tells the changes that a client has from those that it lacks, which are all later.
+/// The boundary between the changes that a client has received and the later ones that it is
+/// missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Has {
-    /// Those decided up to this time.
+pub enum ReceivedUpTo {
+    /// The client has the changes sequenced up to this time.
     Until { ts_ms: u64 },
-    /// Those of this term, and of earlier ones. What it had besides was lost with a region.
+    /// The client has the changes of this term and earlier terms. Anything else that it received
+    /// was lost with a region.
     Term(Epoch),
 }
 
-impl Has {
+impl ReceivedUpTo {
     #[must_use]
     pub fn includes(self, change: ChangeAt) -> bool {
         match self {
@@ -83,41 +87,47 @@ impl Has {
 }
 
 impl Cursor {
-    /// The client has every change up to this time, milliseconds since 1970.
+    /// Returns the time up to which the client has every change, in milliseconds since the Unix
+    /// epoch.
     #[must_use]
     pub fn since_ms(&self) -> u64 {
         self.since_ms
     }
 
-    /// What the client lacks of a conversation whose last change is `head`.
+    /// Returns the changes that the client is missing in a conversation whose last change is
+    /// `head`.
     #[must_use]
     pub fn missing(&self, conversation: &ConversationId, head: ChangeAt) -> Missing {
         let may_fork = conversation.shard.durability == Durability::Region;
-        match self.named.get(&Name::of(conversation)) {
+        match self.named.get(&ConversationKey::of(conversation)) {
             Some((ver, epoch)) if may_fork && head.epoch > *epoch => {
-                Missing::Search { up_to: (*ver).min(head.ver), has: Has::Term(*epoch) }
+                Missing::Search { up_to: (*ver).min(head.ver), has: ReceivedUpTo::Term(*epoch) }
             }
             Some((ver, _)) => Missing::After(*ver),
             None if head.ts_ms <= self.since_ms => Missing::Nothing,
-            None => Missing::Search { up_to: head.ver, has: Has::Until { ts_ms: self.since_ms } },
+            None => Missing::Search {
+                up_to: head.ver,
+                has: ReceivedUpTo::Until { ts_ms: self.since_ms },
+            },
         }
     }
 }
 
-/// Follows what one session sends, and says where its client stands.
+/// Tracks the changes sent by one session in order to compute the client's cursor.
 #[derive(Clone, Debug)]
 pub struct Tracker {
-    /// Where the client came from, until it has all that it had missed.
+    /// The client's initial cursor, kept until the client has caught up.
     base: Cursor,
-    /// What the session has sent.
-    sent: BTreeMap<Name, ChangeAt>,
-    /// Where it stands when it is caught up.
+    /// The last change that the session has sent in each conversation.
+    sent: BTreeMap<ConversationKey, ChangeAt>,
+    /// The cursor that replaces `base` once the client has caught up.
     then: Option<Cursor>,
 }
 
 impl Tracker {
-    /// Of a session that begins at `now_ms`. `heads`: the last change of each conversation that its
-    /// user is in. `from`: where the client says that it stands; none: there.
+    /// Creates the tracker for a session that starts at `now_ms`. `heads` yields the last change of
+    /// each of the user's conversations. `from` is the cursor presented by the client; if it is
+    /// `None`, the client starts at `heads`.
     pub fn begin(
         now_ms: u64,
         heads: impl Iterator<Item = (ConversationId, ChangeAt)>,
@@ -125,7 +135,8 @@ impl Tracker {
     ) -> Self {
         let since_ms = now_ms.saturating_sub(CLOCKS_DIFFER_MS);
         let recent = heads.filter(|(_, head)| head.ts_ms > since_ms);
-        let named = recent.map(|(id, head)| (Name::of(&id), (head.ver, head.epoch))).collect();
+        let named =
+            recent.map(|(id, head)| (ConversationKey::of(&id), (head.ver, head.epoch))).collect();
         let now = Cursor { since_ms, named };
         match from {
             Some(from) => Self { base: from, sent: BTreeMap::new(), then: Some(now) },
@@ -133,13 +144,13 @@ impl Tracker {
         }
     }
 
-    /// The session is about to send a change. False when the client has it: an edge may lag behind
-    /// what a client was told elsewhere.
+    /// Records that the session is about to send a change. Returns `false` if the client already
+    /// has it, which can happen if this edge lags behind the one that served the client before.
     pub fn send(&mut self, conversation: &ConversationId, change: ChangeAt) -> bool {
-        let name = Name::of(conversation);
+        let name = ConversationKey::of(conversation);
         let sent = self.sent.get(&name).map(|sent| (sent.ver, sent.epoch));
         let is_known = match sent.or_else(|| self.base.named.get(&name).copied()) {
-            // One of a later term replaces what was lost with a region.
+            // A change from a later term replaces one that was lost with a region.
             Some((ver, epoch)) => change.ver <= ver && change.epoch <= epoch,
             None => self.then.is_some() && change.ts_ms <= self.base.since_ms,
         };
@@ -150,14 +161,14 @@ impl Tracker {
         true
     }
 
-    /// All that the client had missed is sent.
+    /// Records that all changes the client had missed have been sent.
     pub fn caught_up(&mut self) {
         let Some(then) = self.then.take() else { return };
         self.sent.retain(|_, change| change.ts_ms > then.since_ms);
         self.base = then;
     }
 
-    /// Where the client stands with what was sent so far.
+    /// Returns the client's cursor after the changes sent so far.
     #[must_use]
     pub fn cursor(&self) -> Cursor {
         let mut cursor = self.base.clone();
@@ -166,8 +177,8 @@ impl Tracker {
         cursor
     }
 
-    /// Whether so many conversations have changed that the client does better to come again: a new
-    /// session names fewer.
+    /// Returns whether so many conversations have changed that the client should reconnect. A new
+    /// session produces a shorter cursor.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.sent.len() >= NAMED_MAX

@@ -1,5 +1,6 @@
-//! A client comes from another edge and says what it has. Whatever happens meanwhile, it gets what
-//! it lacks once and in order, and then what is live.
+//! Tests for a client that resumes its session from another edge and reports its position. Under
+//! any interleaving, it must receive the missing changes once and in order, followed by the live
+//! events.
 
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
@@ -8,9 +9,9 @@ use wire::{Epoch, UserId};
 use super::*;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Told(u64);
+struct TestChange(u64);
 
-impl Delivered for Told {
+impl Delivered for TestChange {
     fn ver(&self) -> u64 {
         self.0
     }
@@ -47,35 +48,35 @@ impl Subscriber for Phone {
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// The owner commits a change, and sends it to the edges that watch.
+    /// The owner commits a change and sends it to the watching edges.
     Commit,
-    /// The edge gets the next change.
+    /// The edge receives the next change.
     Receive,
-    /// The edge asks the owner, and the owner answers.
+    /// The edge sends a watch request and the owner responds.
     Watch,
-    /// The `resume` reaches the edge, or is looked at again.
+    /// The `resume` reaches the edge, or is retried.
     Resume,
-    /// The edge brings the next change from history, or lets the session rejoin.
+    /// The edge sends the next change from history, or lets the session rejoin.
     Backfill,
-    /// What waits is written.
+    /// The queued events are written to the client.
     Write,
 }
 
-/// A step that is left out.
+/// A protocol step that is deliberately omitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mutant {
     /// Events do not wait for the `resume`.
     Unsettled,
-    /// What is queued stays queued, though the backfill brings it again.
+    /// Queued events are not removed, although the backfill sends them again.
     NotTakenBack,
-    /// The session stays live while it is brought what it lacks.
+    /// The session stays live during the backfill.
     NotPaused,
 }
 
 struct Outbox(Vec<u64>);
 
-impl Outboxes<Phone, Told> for Outbox {
-    fn push(&mut self, _: &Phone, event: &Told) -> Pushed {
+impl Outboxes<Phone, TestChange> for Outbox {
+    fn push(&mut self, _: &Phone, event: &TestChange) -> Pushed {
         self.0.push(event.0);
         Pushed::Queued
     }
@@ -83,14 +84,14 @@ impl Outboxes<Phone, Told> for Outbox {
 
 struct Bench {
     mutant: Option<Mutant>,
-    watched: Watched<Phone, Told>,
+    watched: Watched<Phone, TestChange>,
     head: u64,
-    /// On its way from the owner.
+    /// Changes in flight from the owner.
     feed: Vec<u64>,
     is_watching: bool,
     settling: Settling,
     outbox: Outbox,
-    /// Where the client stood at the other edge.
+    /// The client's position at the previous edge.
     came_with: u64,
     is_resumed: bool,
     progress: Option<Progress>,
@@ -100,7 +101,7 @@ struct Bench {
 impl Bench {
     fn new(mutant: Option<Mutant>, (came_with, head): (u64, u64)) -> Self {
         let mut watched = Watched::default();
-        watched.ask_for(Phone(UserId::new("ann").unwrap()), 0);
+        watched.add_pending(Phone(UserId::new("ann").unwrap()), 0);
         let settling = Settling::begin();
         Self {
             mutant,
@@ -126,13 +127,13 @@ impl Bench {
                 }
             }
             Step::Receive if !self.feed.is_empty() => {
-                let told = Told(self.feed.remove(0));
+                let told = TestChange(self.feed.remove(0));
                 let effects = self.watched.offer(told, &mut self.outbox);
                 self.apply(effects);
             }
             Step::Watch if !self.is_watching => {
                 self.watched.ask(1, 10);
-                let head = Place { ver: self.head, seq: self.head };
+                let head = ChangePosition { ver: self.head, seq: self.head };
                 let effects = self.watched.answered(1, head, Some(Epoch(1)), |_| true);
                 self.is_watching = true;
                 self.apply(effects);
@@ -150,7 +151,7 @@ impl Bench {
         self.is_resumed = true;
         self.settling.sync();
         if self.mutant == Some(Mutant::NotPaused) {
-            self.begin(Place { ver: self.head, seq: self.head });
+            self.begin(ChangePosition { ver: self.head, seq: self.head });
         } else if let Some(Pause::At(have)) = self.watched.pause(SubscriberId(1)) {
             self.begin(have);
         }
@@ -167,31 +168,32 @@ impl Bench {
         }
     }
 
-    /// The session is off the live events, and has been sent everything up to `have`.
-    fn begin(&mut self, have: Place) {
+    /// Starts a backfill for a paused session that has been sent everything up to `have`.
+    fn begin(&mut self, have: ChangePosition) {
         if self.mutant != Some(Mutant::NotTakenBack) {
             self.outbox.0.clear();
         }
         let ver = self.came_with.min(have.ver);
-        self.progress = Some(Progress::from(Place { ver, seq: ver }));
+        self.progress = Some(Progress::from(ChangePosition { ver, seq: ver }));
     }
 
     fn backfill(&mut self) {
         let Some(mut progress) = self.progress.take() else { return };
         match self.watched.rejoin(SubscriberId(1), &mut progress, &mut self.outbox) {
             Rejoined::Live { .. } => return,
-            Rejoined::Gone => panic!("it is a member"),
+            Rejoined::Gone => panic!("the user is still a member"),
             Rejoined::Missing => {}
         }
         let next = progress.have().ver + 1;
         if next <= self.head {
             self.outbox.0.push(next);
-            progress.brought(Place { ver: next, seq: next }, Epoch(1));
+            progress.brought(ChangePosition { ver: next, seq: next }, Epoch(1));
         }
         self.progress = Some(progress);
     }
 
-    /// Everything comes to its end. What the client got then, and the last change.
+    /// Runs all pending work to completion. Returns the changes that the client received, and the
+    /// last `ver`.
     fn finish(mut self) -> (Vec<u64>, u64) {
         for step in [Step::Watch, Step::Resume, Step::Commit] {
             self.step(step);
@@ -205,7 +207,7 @@ impl Bench {
     }
 }
 
-/// Whether clients get what they lack, whatever happens in between.
+/// Returns whether clients receive the missing changes under every generated interleaving.
 fn holds(mutant: Option<Mutant>) -> bool {
     let step = prop_oneof![
         3 => Just(Step::Commit),
@@ -234,13 +236,13 @@ fn holds(mutant: Option<Mutant>) -> bool {
 }
 
 #[test]
-fn a_client_that_resumes_gets_every_change_once_in_order_and_then_what_is_live() {
+fn a_resuming_client_receives_every_change_once_and_in_order_then_live_events() {
     assert!(holds(None));
 }
 
 #[test]
 fn each_step_of_a_resume_is_needed() {
     for mutant in [Mutant::Unsettled, Mutant::NotTakenBack, Mutant::NotPaused] {
-        assert!(!holds(Some(mutant)), "{mutant:?} is not noticed");
+        assert!(!holds(Some(mutant)), "{mutant:?} was not detected");
     }
 }

@@ -1,62 +1,64 @@
-//! When live events may reach a client that has just connected.
+//! Decides when live events may be sent to a newly connected client.
 //!
-//! A new connection is live from `hello` on, but its client may be about to say with a `sync` what
-//! it already has. An event that is written before the answer to that `sync` arrives out of order.
-//! So events wait until the client has said something else, or a moment has passed, and while any
-//! `sync` is not placed.
+//! A connection is live from `hello` on, but the client may be about to report its position with a
+//! `sync`. An event written before the response to that `sync` would arrive out of order. Events
+//! are therefore held until the client sends a different frame or a short timeout expires, and for
+//! as long as any `sync` has not been placed.
 //!
-//! A `sync` is *placed* when the subscriber is off the live events of every conversation that it
-//! names and the queued events that its answer repeats are taken back. From then on its answer and
-//! the live events cannot overtake each other.
+//! A `sync` is *placed* once the subscriber is paused in every conversation that the `sync` lists,
+//! and the queued events that its response will repeat have been removed from the outbox. After
+//! that, the response and the live events cannot overtake each other.
 
-/// Whether the events of one connection wait.
+/// Tracks whether the live events of one connection must be held back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Settling {
-    /// The client has not yet said anything, and may still say `sync`.
+    /// True while the client has sent no frame yet and may still send a `sync`.
     undecided: bool,
-    /// `sync` frames that have come and are not placed.
+    /// Number of `sync` frames received but not yet placed.
     unplaced: u32,
 }
 
 impl Default for Settling {
-    /// Nothing waits.
+    /// Returns a state in which events are not held.
     fn default() -> Self {
         Self { undecided: false, unplaced: 0 }
     }
 }
 
 impl Settling {
-    /// A connection that has just begun.
+    /// Returns the state of a new connection.
     #[must_use]
     pub fn begin() -> Self {
         Self { undecided: true, unplaced: 0 }
     }
 
-    /// Whether events wait.
+    /// Returns whether events must be held back.
     #[must_use]
     pub fn holds(&self) -> bool {
         self.undecided || self.unplaced > 0
     }
 
-    /// The client has sent a `sync`. It must be placed.
+    /// Records that the client sent a `sync`. Events are held until it is placed.
     pub fn sync(&mut self) {
         self.undecided = false;
         self.unplaced += 1;
     }
 
-    /// A `sync` is placed.
+    /// Records that a `sync` has been placed.
     pub fn placed(&mut self) {
         self.unplaced = self.unplaced.saturating_sub(1);
     }
 
-    /// What it sent was no `sync` after all: it is as one that has just connected.
+    /// Withdraws a frame that turned out not to act as a `sync`, and treats the client as newly
+    /// connected again.
     pub fn begin_again(&mut self) {
         self.placed();
         self.undecided = true;
     }
 
-    /// The client has sent another frame, or its time to send a `sync` is over. A `sync` that came
-    /// before is still waited for: a frame that follows it says nothing about what the client has.
+    /// Records that the client sent a different frame, or that the timeout for a `sync` expired. An
+    /// earlier `sync` still holds events back, because a later frame gives no information about the
+    /// client's position.
     pub fn pass(&mut self) {
         self.undecided = false;
     }
@@ -69,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_first_frame_that_is_no_sync_or_the_end_of_the_wait_lets_events_go() {
+    fn a_first_frame_other_than_sync_or_the_timeout_releases_events() {
         let mut settling = Settling::begin();
         assert!(settling.holds());
         settling.pass();
@@ -77,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_behind_a_sync_does_not_let_events_go_before_the_sync_is_placed() {
+    fn a_frame_after_a_sync_does_not_release_events_until_the_sync_is_placed() {
         let mut settling = Settling::begin();
         settling.sync();
         settling.pass();
@@ -87,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_whose_resume_is_refused_may_still_say_what_it_has() {
+    fn a_client_whose_resume_is_rejected_may_still_send_a_sync() {
         let mut settling = Settling::begin();
         settling.sync();
         settling.begin_again();
@@ -101,7 +103,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn events_wait_exactly_while_a_sync_is_not_placed(frames in proptest::collection::vec(0..3u8, 0..40)) {
+        fn events_are_held_exactly_while_a_sync_is_not_placed(frames in proptest::collection::vec(0..3u8, 0..40)) {
             let mut settling = Settling::begin();
             let (mut unplaced, mut decided) = (0u32, false);
             for frame in frames {

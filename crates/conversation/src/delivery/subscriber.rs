@@ -1,19 +1,20 @@
-//! One subscriber of one conversation.
+//! The state of one subscriber to one conversation.
 
 use wire::Epoch;
 
-use super::{Place, Progress, StartAt};
+use super::{ChangePosition, Progress, StartAt};
 
-/// Times that a user may be removed and added again while this edge is behind. Earlier ones are
-/// forgotten.
+/// Maximum number of times that a user may be removed and re-added while this edge lags behind.
+/// Older entries are dropped.
 const READDS_MAX: usize = 256;
 
-/// One that waits for the owner's word: on its user, or on where the conversation stands.
+/// A subscriber waiting for the shard owner to confirm the user's membership or report the
+/// conversation's head.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Waiting<S> {
     pub(super) who: S,
     pub(super) from: StartAt,
-    /// The watch on the current stream that names it.
+    /// Id of the watch request on the current stream that includes this subscriber.
     pub(super) asked: Option<u64>,
     pub(super) readds: Readds,
     pub(super) pause: bool,
@@ -25,54 +26,55 @@ impl<S> Waiting<S> {
     }
 }
 
-/// One that gets the events.
+/// An established subscription.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Subscription<S> {
     pub(super) who: S,
     pub(super) state: State,
     pub(super) readds: Readds,
-    /// It goes off before its first event.
+    /// Whether the subscriber must be paused before its first event.
     pub(super) pause: bool,
-    /// Terms that began while it was off: after which place, and the epoch. Places and epochs
-    /// ascend. If the subscriber has something of an older term behind such a place, that was lost
-    /// with a region.
-    pub(super) forks: Vec<(Place, Epoch)>,
-    /// What a backfill has brought it beyond the cursor.
+    /// Terms that began while the subscriber was paused, each as the position before the term and
+    /// its epoch, in ascending order. Any change from an older term that the subscriber has after
+    /// such a position was lost with a region.
+    pub(super) forks: Vec<(ChangePosition, Epoch)>,
+    /// The backfill's progress, if the backfill took the subscriber beyond the edge's cursor.
     pub(super) ahead: Option<Box<Progress>>,
 }
 
 impl<S> Subscription<S> {
-    /// What is behind `at` is of this epoch or a later one.
-    pub(super) fn note_term(&mut self, at: Place, epoch: Epoch) {
+    /// Records that all changes after `at` belong to `epoch` or a later one.
+    pub(super) fn note_term(&mut self, at: ChangePosition, epoch: Epoch) {
         self.forks.retain(|(known, _)| known.ver < at.ver);
         self.forks.push((at, epoch));
     }
 
-    /// Where a backfill that has come so far must go back to, if it has something of a lost
-    /// history.
-    pub(super) fn take_resume_at(&mut self, progress: &Progress) -> Option<Place> {
+    /// Returns the position to which a backfill must rewind if it has sent changes that were lost
+    /// in a fork. Clears the recorded forks.
+    pub(super) fn take_resume_at(&mut self, progress: &Progress) -> Option<ChangePosition> {
         let forks = std::mem::take(&mut self.forks);
-        let is_beyond = |(at, epoch): &(Place, Epoch)| progress.last_before(*epoch) > at.ver;
+        let is_beyond =
+            |(at, epoch): &(ChangePosition, Epoch)| progress.last_before(*epoch) > at.ver;
         forks.into_iter().find(is_beyond).map(|(at, _)| at)
     }
 }
 
-/// What a subscriber gets.
+/// The delivery state of a subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum State {
-    /// Everything that comes.
+    /// Receives every new change.
     Live,
-    /// What comes after this `ver`.
+    /// Receives the changes after this `ver`.
     After(u64),
-    /// Nothing: a backfill brings it what it lacks.
+    /// Receives no live changes while a backfill sends the missing ones.
     Paused,
-    /// Nothing any more: its user is out.
+    /// Receives nothing, because the user is no longer a member.
     Gone,
 }
 
 impl State {
-    /// Whether a subscriber has everything up to `ver`, where the conversation stands, and gets
-    /// what comes.
+    /// Returns whether the subscriber has everything up to `ver`, the conversation's current
+    /// position, and receives new changes.
     pub(super) fn is_live_at(self, ver: u64) -> bool {
         match self {
             Self::Live => true,
@@ -82,8 +84,8 @@ impl State {
     }
 }
 
-/// After which changes a user was added again; ascending. That news, from the user's own stream,
-/// may come before the removal, which this conversation tells.
+/// The `ver`s after which a user was re-added, in ascending order. A re-add is reported by the
+/// user's own stream, so it may arrive before this conversation delivers the preceding removal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Readds(Vec<u64>);
 
@@ -97,8 +99,8 @@ impl Readds {
         }
     }
 
-    /// The user was removed by `ver`: after which change they are in again, if they are. It is
-    /// asked again when a fork brings the same removal once more.
+    /// For a user removed by change `ver`, returns the `ver` after which they are a member again,
+    /// if any. The entry is kept, because a fork may deliver the same removal again.
     pub(super) fn after(&self, ver: u64) -> Option<u64> {
         self.0.get(self.0.partition_point(|readd| *readd < ver)).copied()
     }
@@ -109,14 +111,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_removal_is_followed_by_the_next_time_that_the_user_is_added() {
+    fn each_removal_maps_to_the_next_readd() {
         let mut readds = Readds::default();
         for ver in [29, 9, 19, 9] {
             readds.note(ver);
         }
         assert_eq!(readds.after(5), Some(9));
         assert_eq!(readds.after(15), Some(19));
-        assert_eq!(readds.after(40), None, "what came before the removal does not count");
-        assert_eq!(readds.after(15), Some(19), "the removal came once more");
+        assert_eq!(readds.after(40), None, "re-adds before the removal are ignored");
+        assert_eq!(readds.after(15), Some(19), "the removal was delivered again");
     }
 }

@@ -1,5 +1,5 @@
-//! One edge, some subscribers, an owner that forgets nothing: whatever happens, every client has
-//! the conversation as it is.
+//! Tests with one edge, several subscribers and an owner that keeps its whole log. Under any
+//! interleaving, every client must end up with the owner's history.
 
 use std::collections::VecDeque;
 
@@ -8,9 +8,9 @@ use wire::{Epoch, UserId};
 
 use super::*;
 
-/// A change of the owner: a message, or a change of members.
+/// A change committed by the owner: a message or a membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Told {
+pub(super) struct TestChange {
     ver: u64,
     epoch: u64,
     kind: Kind,
@@ -23,7 +23,7 @@ enum Kind {
     Removes(u64),
 }
 
-impl Delivered for Told {
+impl Delivered for TestChange {
     fn ver(&self) -> u64 {
         self.ver
     }
@@ -65,11 +65,11 @@ fn name(id: u64) -> UserId {
     UserId::new(format!("user-{id}")).unwrap()
 }
 
-/// What one client has been sent, and what it makes of it.
+/// The changes sent to one client, and the state that it derives from them.
 #[derive(Default)]
 struct Client {
-    has: Vec<Told>,
-    /// Before what it has: it began after this `ver`.
+    has: Vec<TestChange>,
+    /// The `ver` after which the client's subscription started.
     base: Option<u64>,
     room: usize,
     is_member: bool,
@@ -78,8 +78,8 @@ struct Client {
 #[derive(Default)]
 struct Clients(Vec<Client>);
 
-impl Outboxes<Who, Told> for Clients {
-    fn push(&mut self, to: &Who, event: &Told) -> Pushed {
+impl Outboxes<Who, TestChange> for Clients {
+    fn push(&mut self, to: &Who, event: &TestChange) -> Pushed {
         let client = &mut self.0[to.id as usize];
         if client.room == 0 {
             return Pushed::Full;
@@ -91,29 +91,32 @@ impl Outboxes<Who, Told> for Clients {
 }
 
 impl Client {
-    /// As docs/protocol.md tells clients to: what is newer replaces what it has from there on.
-    fn take(&mut self, id: u64, event: &Told) {
+    /// Applies a change as docs/reference/protocol.md specifies: a change with a newer epoch replaces
+    /// everything from its `ver` on.
+    fn take(&mut self, id: u64, event: &TestChange) {
         if let Some(at) = self.has.iter().position(|had| had.ver >= event.ver) {
             let had = &self.has[at];
             assert!(had.epoch < event.epoch, "{id}: {event:?} again, or older than {had:?}");
             self.has.truncate(at);
-            let own =
-                |had: &&Told| matches!(had.kind, Kind::Adds(who) | Kind::Removes(who) if who == id);
+            let own = |had: &&TestChange| matches!(had.kind, Kind::Adds(who) | Kind::Removes(who) if who == id);
             let last = self.has.iter().rev().find(own);
             self.is_member = last.is_none_or(|last| last.kind == Kind::Adds(id));
         }
         match self.has.last() {
-            // What was said while its user was out is not for it.
+            // Changes made while the user was not a member are not delivered.
             Some(last) if event.kind != Kind::Adds(id) => {
-                assert_eq!(event.ver, last.ver + 1, "{id}: {event:?} leaves something out");
+                assert_eq!(event.ver, last.ver + 1, "{id}: gap before {event:?}");
             }
             _ => {
                 let base = *self.base.get_or_insert(event.ver - 1);
-                assert!(event.ver > base || event.epoch > 1, "{id}: before it began");
+                assert!(
+                    event.ver > base || event.epoch > 1,
+                    "{id}: change precedes the subscription"
+                );
             }
         }
         let epoch = self.has.last().map_or(0, |last| last.epoch);
-        assert!(epoch <= event.epoch, "{id}: the epoch falls with {event:?}");
+        assert!(epoch <= event.epoch, "{id}: the epoch decreases at {event:?}");
         match event.kind {
             Kind::Adds(who) if who == id => self.is_member = true,
             Kind::Removes(who) if who == id => {
@@ -121,7 +124,7 @@ impl Client {
                 self.is_member = false;
             }
             Kind::Message | Kind::Adds(_) | Kind::Removes(_) => {
-                assert!(self.is_member, "{id}: {event:?} from outside");
+                assert!(self.is_member, "{id}: received {event:?} while not a member");
             }
         }
         self.has.push(event.clone());
@@ -131,11 +134,11 @@ impl Client {
 const USERS: u64 = 3;
 
 struct Bench {
-    watched: Watched<Who, Told>,
-    log: Vec<Told>,
+    watched: Watched<Who, TestChange>,
+    log: Vec<TestChange>,
     epoch: u64,
-    /// Sent and not received.
-    feed: VecDeque<Told>,
+    /// Changes sent by the owner but not yet received.
+    feed: VecDeque<TestChange>,
     streaming: bool,
     clients: Clients,
     backfills: Vec<Option<Progress>>,
@@ -151,7 +154,7 @@ impl Bench {
         let client = || Client { room: 4, is_member: true, ..Client::default() };
         let mut bench = Self {
             watched: Watched::default(),
-            log: (1..=3).map(|ver| Told { ver, epoch: 1, kind: Kind::Message }).collect(),
+            log: (1..=3).map(|ver| TestChange { ver, epoch: 1, kind: Kind::Message }).collect(),
             epoch: 1,
             feed: VecDeque::new(),
             streaming: false,
@@ -163,15 +166,15 @@ impl Bench {
             hole: None,
         };
         for id in 0..USERS {
-            bench.watched.ask_for(Who { id, user: name(id) }, 0);
+            bench.watched.add_pending(Who { id, user: name(id) }, 0);
         }
         bench.watch();
         bench
     }
 
-    fn head(&self) -> Place {
+    fn head(&self) -> ChangePosition {
         let ver = self.log.last().map_or(0, |last| last.ver);
-        Place { ver, seq: ver }
+        ChangePosition { ver, seq: ver }
     }
 
     fn watch(&mut self) {
@@ -184,7 +187,7 @@ impl Bench {
         let effects = self.watched.answered(self.rid, head, epoch, is_member);
         self.rid += 1;
         if let Some(after) = question.after_ver {
-            let has = |told: &&Told| {
+            let has = |told: &&TestChange| {
                 told.ver <= after && question.after_epoch.is_none_or(|e| told.epoch <= e.0)
             };
             let after = self.log.iter().rfind(has).map_or(0, |told| told.ver);
@@ -215,14 +218,14 @@ impl Bench {
     }
 
     fn commit(&mut self, kind: Kind) {
-        let told = Told { ver: self.head().ver + 1, epoch: self.epoch, kind };
+        let told = TestChange { ver: self.head().ver + 1, epoch: self.epoch, kind };
         self.log.push(told.clone());
         if self.streaming {
             self.feed.push_back(told);
         }
     }
 
-    /// Removes a user and adds them again. The news of the second comes at once, by the user's own
+    /// Removes a user and re-adds them. The re-add is reported immediately through the user's own
     /// stream.
     fn readd(&mut self, id: u64) {
         self.commit(Kind::Removes(id));
@@ -244,8 +247,8 @@ impl Bench {
         self.watched.begin_stream();
     }
 
-    /// A region is lost with the last messages. Changes of members stay, so that all know who is
-    /// in.
+    /// Simulates losing a region along with the latest messages. Membership changes are kept, so
+    /// that all parties agree on the members.
     fn lose(&mut self, count: usize) {
         self.break_stream();
         for _ in 0..count {
@@ -258,8 +261,8 @@ impl Bench {
         self.commit(Kind::Message);
     }
 
-    /// Not of a forked history: its first change is the only one that tells of the fork, and a
-    /// stream loses nothing of a replay.
+    /// Drops a change from the feed, unless the history has forked: only the first change after a
+    /// fork reveals it, and a stream never drops part of a replay.
     fn drop_one(&mut self) {
         if self.epoch == 1 {
             self.feed.pop_front();
@@ -276,7 +279,7 @@ impl Bench {
         }
     }
 
-    /// One step of a backfill: one change, or rejoining.
+    /// Runs one backfill step, which either sends one change or rejoins.
     fn backfill(&mut self, id: u64) {
         let Some(mut progress) = self.backfills[id as usize].take() else { return };
         let who = Who { id, user: name(id) };
@@ -292,7 +295,7 @@ impl Bench {
         if let Some(told) = next
             && self.clients.push(&who, &told) == Pushed::Queued
         {
-            let at = Place { ver: told.ver, seq: told.ver };
+            let at = ChangePosition { ver: told.ver, seq: told.ver };
             progress.brought(at, told.epoch());
             if told.removes(&who.user) {
                 match self.watched.remove(SubscriberId(id), told.ver) {
@@ -326,16 +329,16 @@ impl Bench {
         self.check_seen();
     }
 
-    /// A page as of what a user is said to have seen shows no less than that.
+    /// Checks that no client has received a change beyond the position reported by `seen_by`.
     fn check_seen(&self) {
         for (id, client) in (0..USERS).zip(&self.clients.0) {
             let Some((place, _)) = self.watched.seen_by(|who| who.id == id) else { continue };
             let last = client.has.last().map_or(0, |last| last.ver);
-            assert!(last <= place.ver, "{id} has seen {last}, and not only {place:?}");
+            assert!(last <= place.ver, "{id} has seen {last}, which is beyond {place:?}");
         }
     }
 
-    /// Nothing fails any more: everybody gets everything.
+    /// Stops injecting failures and delivers everything to every client.
     fn finish(&mut self) {
         self.break_stream();
         self.watch();
@@ -349,10 +352,10 @@ impl Bench {
             }
         }
         for (id, client) in self.clients.0.iter().enumerate() {
-            assert!(client.is_member, "{id} is in");
+            assert!(client.is_member, "{id} is a member");
             assert_eq!(client.has.last(), self.log.last(), "{id} has everything");
             for told in &client.has {
-                assert!(self.log.contains(told), "{id} keeps {told:?}, which is lost");
+                assert!(self.log.contains(told), "{id} still has the lost change {told:?}");
             }
         }
     }
@@ -391,7 +394,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
     #[test]
-    fn whatever_happens_every_subscriber_gets_every_change_once_and_in_order(steps in steps()) {
+    fn every_subscriber_receives_every_change_once_and_in_order(steps in steps()) {
         let mut bench = Bench::new();
         for step in steps {
             bench.step(step);
@@ -401,66 +404,70 @@ proptest! {
 }
 
 #[test]
-fn one_that_waits_for_the_owner_is_paused_before_its_first_event() {
-    let mut watched: Watched<Who, Told> = Watched::default();
+fn a_pending_subscriber_is_paused_before_its_first_event() {
+    let mut watched: Watched<Who, TestChange> = Watched::default();
     let mut clients = Clients(vec![Client { room: 9, is_member: true, ..Client::default() }]);
-    watched.ask_for(Who { id: 0, user: name(0) }, 0);
+    watched.add_pending(Who { id: 0, user: name(0) }, 0);
     assert_eq!(watched.pause(SubscriberId(0)), Some(Pause::Pending));
     watched.ask(1, 10);
-    let effects = watched.answered(1, Place { ver: 5, seq: 4 }, Some(Epoch(1)), |_| true);
+    let effects = watched.answered(1, ChangePosition { ver: 5, seq: 4 }, Some(Epoch(1)), |_| true);
     assert!(
         matches!(
             effects[..],
-            [Effect::Backfill { have: Place { ver: 5, seq: 4 }, overflow: None, .. }]
+            [Effect::Backfill { have: ChangePosition { ver: 5, seq: 4 }, overflow: None, .. }]
         ),
         "{effects:?}"
     );
-    watched.offer(Told { ver: 6, epoch: 1, kind: Kind::Message }, &mut clients);
+    watched.offer(TestChange { ver: 6, epoch: 1, kind: Kind::Message }, &mut clients);
     assert!(clients.0[0].has.is_empty(), "its sync is answered first");
-    let mut progress = Progress::from(Place { ver: 5, seq: 4 });
+    let mut progress = Progress::from(ChangePosition { ver: 5, seq: 4 });
     let rejoined = watched.rejoin(SubscriberId(0), &mut progress, &mut clients);
     assert_eq!((live_at(rejoined), clients.0[0].has.len()), (Some(6), 1));
 }
 
 #[test]
-fn nobody_rejoins_before_they_have_what_the_owner_has_named() {
-    let mut watched: Watched<Who, Told> = Watched::default();
+fn a_subscriber_rejoins_only_after_reaching_the_head_reported_by_the_owner() {
+    let mut watched: Watched<Who, TestChange> = Watched::default();
     let mut clients = Clients(vec![Client { room: 9, is_member: true, ..Client::default() }]);
-    watched.ask_for(Who { id: 0, user: name(0) }, 0);
+    watched.add_pending(Who { id: 0, user: name(0) }, 0);
     watched.ask(1, 10);
-    watched.answered(1, Place { ver: 5, seq: 5 }, Some(Epoch(1)), |_| true);
+    watched.answered(1, ChangePosition { ver: 5, seq: 5 }, Some(Epoch(1)), |_| true);
     watched.begin_stream();
     watched.ask(2, 10);
-    watched.answered(2, Place { ver: 8, seq: 8 }, Some(Epoch(1)), |_| true);
-    assert_eq!(watched.pause(SubscriberId(0)), Some(Pause::At(Place { ver: 5, seq: 5 })));
-    let mut progress = Progress::from(Place { ver: 5, seq: 5 });
+    watched.answered(2, ChangePosition { ver: 8, seq: 8 }, Some(Epoch(1)), |_| true);
+    assert_eq!(watched.pause(SubscriberId(0)), Some(Pause::At(ChangePosition { ver: 5, seq: 5 })));
+    let mut progress = Progress::from(ChangePosition { ver: 5, seq: 5 });
     let mut rejoin = |watched: &mut Watched<_, _>, progress: &mut Progress| {
         watched.rejoin(SubscriberId(0), progress, &mut clients)
     };
     assert_eq!(rejoin(&mut watched, &mut progress), Rejoined::Missing);
-    progress.brought(Place { ver: 8, seq: 8 }, Epoch(1));
+    progress.brought(ChangePosition { ver: 8, seq: 8 }, Epoch(1));
     assert_eq!(live_at(rejoin(&mut watched, &mut progress)), Some(8));
 }
 
 #[test]
-fn what_a_user_has_seen_is_known_while_they_get_what_comes_and_are_in() {
-    let mut watched: Watched<Who, Told> = Watched::default();
+fn the_seen_position_is_known_only_for_live_members() {
+    let mut watched: Watched<Who, TestChange> = Watched::default();
     let mut clients = Clients(vec![Client { room: 9, is_member: true, ..Client::default() }]);
     let seen = |watched: &Watched<_, _>, id| watched.seen_by(|who: &Who| who.id == id);
-    watched.ask_for(Who { id: 0, user: name(0) }, 0);
-    assert_eq!(seen(&watched, 0), None, "nobody has said that they are in");
+    watched.add_pending(Who { id: 0, user: name(0) }, 0);
+    assert_eq!(seen(&watched, 0), None, "membership is not confirmed yet");
     watched.ask(1, 10);
-    watched.answered(1, Place { ver: 5, seq: 5 }, Some(Epoch(1)), |_| true);
-    assert_eq!(seen(&watched, 0), Some((Place { ver: 5, seq: 5 }, Epoch(1))));
+    watched.answered(1, ChangePosition { ver: 5, seq: 5 }, Some(Epoch(1)), |_| true);
+    assert_eq!(seen(&watched, 0), Some((ChangePosition { ver: 5, seq: 5 }, Epoch(1))));
     assert_eq!(seen(&watched, 1), None);
-    watched.offer(Told { ver: 6, epoch: 2, kind: Kind::Message }, &mut clients);
+    watched.offer(TestChange { ver: 6, epoch: 2, kind: Kind::Message }, &mut clients);
     watched.begin_stream();
-    assert_eq!(seen(&watched, 0), Some((Place { ver: 6, seq: 6 }, Epoch(2))), "without an owner");
-    watched.offer(Told { ver: 7, epoch: 2, kind: Kind::Removes(0) }, &mut clients);
+    assert_eq!(
+        seen(&watched, 0),
+        Some((ChangePosition { ver: 6, seq: 6 }, Epoch(2))),
+        "without an owner"
+    );
+    watched.offer(TestChange { ver: 7, epoch: 2, kind: Kind::Removes(0) }, &mut clients);
     assert_eq!(seen(&watched, 0), None);
 }
 
-/// The last message that is queued for it, if it is live.
+/// Returns the seq of the last message queued for the subscriber, if it is live.
 fn live_at(rejoined: Rejoined) -> Option<u64> {
     match rejoined {
         Rejoined::Live { head } => Some(head.seq),

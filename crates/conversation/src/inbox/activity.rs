@@ -1,59 +1,62 @@
-//! Of which messages the own streams of a conversation's members are told.
+//! Decides which messages cause an activity note to the user streams of a conversation's members.
 //!
-//! A note for each message and member would cost more than the message. So a conversation's first
-//! messages are told, and then the first one of each day. Between two notes a stream knows up to
-//! when there may be more.
+//! One note per message and member would cost more than the message itself. Notes are therefore
+//! sent for a conversation's first few messages, and then for the first message of each day. Each
+//! note states the time until which further messages may follow without a note.
 //!
-//! The rule needs no memory but the time of the message before. A consumer that starts anew, or in
-//! another shard, decides the same.
+//! The only state that the rule needs is the time of the previous message, so a consumer makes the
+//! same decisions after a restart or in another shard.
 //!
-//! A channel has too many members for any note. An inbox reads its head for every page.
+//! Channels have too many members for notes. An inbox reads a channel's head for every page
+//! instead.
 
 use wire::change::{Activity, Joined};
 use wire::{ConversationId, ConversationKind};
 
-/// So many first messages of a conversation are all told. Most conversations of a user with
-/// thousands of them are short, and their place in the inbox is then known without a read.
+/// Number of initial messages in a conversation that always cause a note. If a user has thousands
+/// of conversations, most of them are short, so their position in the inbox is known without a
+/// read.
 pub const FIRST_MESSAGES: u64 = 4;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
-/// The last millisecond of the conversation's day. Days begin at a time of its own, so that the
-/// notes of all conversations do not come at midnight.
+/// Returns the last millisecond of the conversation's day that contains `ts_ms`. Each
+/// conversation's day starts at a different time, so that notes are not all sent at midnight.
 fn end_of_day(id: &ConversationId, ts_ms: u64) -> u64 {
-    let unique = u64::from_be_bytes(*id.unique.first_chunk().expect("longer than eight bytes"));
+    let unique =
+        u64::from_be_bytes(*id.unique.first_chunk().expect("the ID is longer than eight bytes"));
     let shift = unique % DAY_MS;
     let day = (ts_ms + shift) / DAY_MS;
     ((day + 1) * DAY_MS).saturating_sub(shift + 1)
 }
 
-/// Up to when no message is told after this one ([`Activity::until_ms`]).
+/// Returns the time until which messages after this one cause no note ([`Activity::until_ms`]).
 #[must_use]
-pub fn untold_until(id: &ConversationId, seq: u64, ts_ms: u64) -> u64 {
+pub fn no_note_until(id: &ConversationId, seq: u64, ts_ms: u64) -> u64 {
     if id.kind == ConversationKind::Channel {
         return u64::MAX;
     }
     if seq < FIRST_MESSAGES { ts_ms } else { end_of_day(id, ts_ms) }
 }
 
-/// Whether this message is told. `previous_ms`: when the one before it was ordered; not needed for
-/// the [`FIRST_MESSAGES`].
+/// Returns whether this message causes a note. `previous_ms` is the time at which the previous
+/// message was sequenced, and is ignored for the [`FIRST_MESSAGES`].
 #[must_use]
-pub fn is_told(id: &ConversationId, seq: u64, ts_ms: u64, previous_ms: u64) -> bool {
+pub fn should_notify(id: &ConversationId, seq: u64, ts_ms: u64, previous_ms: u64) -> bool {
     seq <= FIRST_MESSAGES || end_of_day(id, previous_ms) < ts_ms
 }
 
-/// The note about a message.
+/// Returns the activity note for a message.
 #[must_use]
-pub fn told(id: ConversationId, seq: u64, ts_ms: u64) -> Activity {
-    Activity { conversation: id, seq, ts_ms, until_ms: untold_until(&id, seq, ts_ms) }
+pub fn note_for(id: ConversationId, seq: u64, ts_ms: u64) -> Activity {
+    Activity { conversation: id, seq, ts_ms, until_ms: no_note_until(&id, seq, ts_ms) }
 }
 
-/// What a stream knows of a conversation that its user joins: its last message then, as of that
-/// time.
+/// Returns the note implied by a join: the conversation's last message at that point, with the time
+/// of the join.
 #[must_use]
-pub fn told_on_joining(joined: &Joined, joined_ms: u64) -> Activity {
-    told(joined.conversation, joined.joined_seq.saturating_sub(1), joined_ms)
+pub fn note_on_joining(joined: &Joined, joined_ms: u64) -> Activity {
+    note_for(joined.conversation, joined.joined_seq.saturating_sub(1), joined_ms)
 }
 
 #[cfg(test)]
@@ -70,10 +73,10 @@ mod tests {
     }
 
     proptest! {
-        /// What a stream relies on: a message after `until_ms` is told, and there is no more than
-        /// one note a day.
+        /// User streams rely on two properties: a message after `until_ms` causes a note, and there
+        /// is at most one note per day.
         #[test]
-        fn a_message_that_is_not_told_comes_before_the_time_that_the_last_note_named(
+        fn a_message_without_a_note_is_within_until_ms_of_the_last_note(
             unique: [u8; 16],
             gaps in proptest::collection::vec(0..2 * DAY_MS, 1..60),
         ) {
@@ -82,8 +85,8 @@ mod tests {
             for (seq, gap) in (1..).zip(gaps) {
                 let previous_ms = ts_ms;
                 ts_ms += gap / 10;
-                if is_told(&id, seq, ts_ms, previous_ms) {
-                    last = Some(told(id, seq, ts_ms));
+                if should_notify(&id, seq, ts_ms, previous_ms) {
+                    last = Some(note_for(id, seq, ts_ms));
                     notes += 1;
                 } else {
                     let last = last.as_ref().unwrap();

@@ -1,15 +1,15 @@
-//! The driver's memory of unfinished moves: what to offer to which owner, and which clients have to
-//! wait.
+//! Tracks the unfinished moves out of a shard: which transfers to offer to which owner, and which
+//! clients must wait.
 //!
-//! It follows the committed frames of a shard from a cursor, as every consumer does. The cursor
-//! stays before the first unfinished move, so a later owner of the shard starts where this one was
-//! (M2).
+//! Like any consumer, the mover follows the shard's committed frames from a cursor. The cursor
+//! stays before the first unfinished move, so a later owner of the shard resumes where this one
+//! stopped (M2).
 //!
-//! The driver calls [`Mover::take`] with each committed frame in slot order, while there is
-//! [`Mover::has_room`]. It says how far everything can be read elsewhere ([`Mover::reach`]), and
-//! makes every one of [`Mover::offers`] again and again for as long as it is listed. It calls
-//! [`Mover::arrived`] and [`Mover::transfer_accepted`] when the other owner says so, and stores
-//! [`Mover::cursor`] now and then.
+//! The driver calls [`Mover::take`] with each committed frame in slot order, as long as
+//! [`Mover::has_room`] is true. It reports how far the shard is readable elsewhere with
+//! [`Mover::reach`], and resends each of the [`Mover::offers`] for as long as it is listed. It
+//! calls [`Mover::arrived`] and [`Mover::transfer_accepted`] according to the destination's
+//! responses, and periodically stores [`Mover::cursor`].
 
 use std::collections::VecDeque;
 
@@ -18,19 +18,20 @@ use wire::{ConversationId, Position, ShardId, Slot};
 
 use crate::log::LogFrame;
 
-/// Unfinished moves in one shard. Further frames wait until one is finished.
+/// Maximum number of unfinished moves per shard. At the limit, further frames wait until a move
+/// finishes.
 pub const MOVES_OPEN_MAX: usize = 256;
 
-/// To the owner of another shard: this conversation is yours.
+/// An offer to transfer a conversation to the owner of another shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Offer {
     pub conversation: ConversationId,
-    /// The generation that the move makes.
+    /// The conversation's generation after the move.
     pub n: u64,
-    /// `ver` of its last change here.
+    /// The `ver` of the conversation's last change in the source shard.
     pub ver: u64,
     pub from: ShardId,
-    /// The shard whose owner accepts it.
+    /// The destination shard.
     pub to: ShardId,
 }
 
@@ -38,24 +39,24 @@ pub struct Offer {
 struct Open {
     offer: Offer,
     at: Slot,
-    /// The cursor before its frame.
+    /// The cursor position before the frame that started the move.
     before: Position,
-    /// The other owner serves it.
+    /// Whether the destination is serving the conversation.
     has_arrived: bool,
 }
 
-/// The moves out of one shard, from one cursor on.
+/// The unfinished moves out of one shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Mover {
     shard: ShardId,
     next: Position,
-    /// In the order of `before`.
+    /// Unfinished moves, ordered by `before`.
     open: VecDeque<Open>,
     reached: Slot,
 }
 
 impl Mover {
-    /// Starts from the cursor that the last driver of this shard stored.
+    /// Creates a mover that starts at the cursor stored by the shard's previous driver.
     #[must_use]
     pub fn new(shard: ShardId, cursor: Option<Position>) -> Self {
         Self { shard, next: cursor.unwrap_or_default(), open: VecDeque::new(), reached: Slot(0) }
@@ -71,8 +72,9 @@ impl Mover {
         self.open.len() < MOVES_OPEN_MAX
     }
 
-    /// Takes a **committed** frame, the one at [`Mover::next_slot`], and ignores any other. (An
-    /// uncommitted frame could be voided, and the conversation be in two shards.)
+    /// Processes the **committed** frame at [`Mover::next_slot`], and ignores frames at other
+    /// slots. An uncommitted frame could be voided, which would leave the conversation in two
+    /// shards.
     pub fn take(&mut self, frame: &LogFrame) {
         if frame.slot != self.next.slot {
             return;
@@ -81,10 +83,12 @@ impl Mover {
         self.skip_to(Position { slot: frame.slot.next(), ..frame.at() });
     }
 
-    /// Takes a frame from [`Mover::next_slot`] on that was rebuilt from the projections, because
-    /// the log was trimmed ([`crate::rebuild`]). Rebuilt frames come in any order; after the last
-    /// one, call [`Mover::skip_to`]. A move that was finished long ago may be among them and is
-    /// offered again; the other owner says that it has it.
+    /// Processes a frame at or after [`Mover::next_slot`] that was rebuilt from the projections
+    /// because the log was trimmed ([`crate::rebuild`]).
+    ///
+    /// Rebuilt frames may come in any order. Call [`Mover::skip_to`] after the last one. They may
+    /// include a move that finished long ago; it is offered again, and the destination responds
+    /// that it has already accepted it.
     pub fn take_rebuilt(&mut self, frame: &LogFrame) {
         for change in &frame.changes {
             let Event::MovedOut(out) = &change.event else { continue };
@@ -105,19 +109,19 @@ impl Mover {
         }
     }
 
-    /// Everything before this place is taken.
+    /// Marks everything before `next` as processed.
     pub fn skip_to(&mut self, next: Position) {
         self.next = next;
     }
 
-    /// Everything before this slot can be read, log and projections, by every possible owner of the
-    /// shards of this zone and class (M3, M5). Multi-region: it is projected. Single-region: it is
-    /// projected in every region.
+    /// Records that the log and projections before `slot` are readable by every possible owner of a
+    /// shard with this zone and durability (M3, M5). For multi-region durability, this means that
+    /// they are projected. For single-region durability, they must be projected in every region.
     pub fn reach(&mut self, slot: Slot) {
         self.reached = self.reached.max(slot);
     }
 
-    /// The offers to make now.
+    /// Returns the offers that are ready to be sent.
     pub fn offers(&self) -> impl Iterator<Item = Offer> + '_ {
         self.open.iter().filter(|open| open.at < self.reached).map(|open| open.offer)
     }
@@ -127,24 +131,27 @@ impl Mover {
         self.open.len()
     }
 
-    /// The other owner has accepted it. A lost region may still take that back, so the offer is
-    /// repeated.
+    /// Records that the destination has accepted a transfer. Losing a region could still undo that,
+    /// so the offer is still repeated.
     pub fn arrived(&mut self, conversation: ConversationId, n: u64) {
         let offered =
             |open: &&mut Open| (open.offer.conversation, open.offer.n) == (conversation, n);
         self.open.iter_mut().filter(offered).for_each(|open| open.has_arrived = true);
     }
 
-    /// The other owner has accepted it, and every region that may act for that shard has it.
-    pub fn taken_in(&mut self, conversation: ConversationId, n: u64) {
+    /// Finishes a move: the destination has accepted the transfer, and every region that may serve
+    /// the destination shard has replicated it.
+    pub fn transfer_accepted(&mut self, conversation: ConversationId, n: u64) {
         self.open.retain(|open| (open.offer.conversation, open.offer.n) != (conversation, n));
     }
 
-    /// Whether clients may hear where a conversation that left has gone: it has arrived. The change
-    /// that took it away stands before slot `before`. (If this owner sent it away, that is the slot
-    /// after it; else the first of the term.)
+    /// Returns whether clients may be redirected to a conversation's new shard, which requires that
+    /// it has arrived there.
+    ///
+    /// The `MovedOut` change must lie before slot `before`. If this owner started the move, pass
+    /// the slot after that change. Otherwise pass the first slot of the term.
     #[must_use]
-    pub fn may_tell(&self, conversation: &ConversationId, before: Slot) -> bool {
+    pub fn may_redirect(&self, conversation: &ConversationId, before: Slot) -> bool {
         self.next.slot >= before
             && self
                 .open
@@ -152,7 +159,7 @@ impl Mover {
                 .all(|open| open.has_arrived || open.offer.conversation != *conversation)
     }
 
-    /// The cursor to store: every move before it is finished.
+    /// Returns the cursor to store. Every move before it is finished.
     #[must_use]
     pub fn cursor(&self) -> Position {
         self.open.front().map_or(self.next, |open| open.before)

@@ -1,50 +1,53 @@
-//! An order to move a conversation, driven from wherever it was given: asks the owner of the shard
-//! it is thought to be in, follows it when it is elsewhere, and waits until it has arrived.
+//! State machine for an admin command that moves a conversation, run on the node that received the
+//! command. It sends the request to the owner of the conversation's last known shard, follows
+//! redirects, and waits until the conversation has arrived.
 
 use wire::change::Home;
 use wire::{Durability, ShardId};
 
-/// What is known of one order.
+/// The state of one move command.
 #[derive(Clone, Copy, Debug)]
 pub struct MoveOrder {
     to: ShardId,
     known: Home,
-    /// The home that the order, or another one, has it on the way to.
+    /// The destination of the move in progress, which this command or another one started.
     begun: Option<Home>,
 }
 
-/// What to ask next: the owner of `shard` to move it to `to`.
+/// The next request to send: to the owner of `shard`, to move the conversation to `to`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MoveRequest {
     pub shard: ShardId,
-    /// `shard` itself once the move has begun: then this only waits for its end.
+    /// The destination. Once the move has started this equals `shard`, so the request only waits
+    /// for the move to finish.
     pub to: ShardId,
-    /// Ask only if all regions have what is acknowledged of the shard: the conversation cannot be
-    /// written in before they have its move (M5).
+    /// If true, send the request only if all regions have replicated everything that the shard has
+    /// acknowledged. The conversation accepts no writes until they have also replicated the move
+    /// (M5).
     pub needs_replicas: bool,
 }
 
-/// How the owner answered.
+/// The shard owner's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MoveAnswer {
     /// The conversation is in another shard.
     Moved(Home),
-    /// It moves there, or is there.
+    /// The conversation is moving to this home, or is already there.
     Moving(Home),
 }
 
-/// What came of an answer.
+/// The outcome of handling a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MoveProgress {
-    AskAgain,
-    /// It is served there.
+    Retry,
+    /// The conversation is served at this home.
     Arrived(Home),
-    /// The answer contradicts what is known.
-    LostSight,
+    /// The response contradicts the known state.
+    Inconsistent,
 }
 
 impl MoveOrder {
-    /// For a conversation born in `born`.
+    /// Creates a command to move a conversation that was created in shard `born` to shard `to`.
     #[must_use]
     pub fn new(born: ShardId, to: ShardId) -> Self {
         Self { to, known: Home { generation: 0, shard: born }, begun: None }
@@ -53,8 +56,8 @@ impl MoveOrder {
     #[must_use]
     pub fn next(&self) -> MoveRequest {
         let shard = self.known.shard;
-        // Once it has begun it is only asked after: a second order, while it moves on by another's,
-        // would make both send it back and forth.
+        // Once the move has started, only poll for its completion. Repeating the command while
+        // another command moves the conversation elsewhere would send it back and forth.
         let is_begun = self.begun.is_some();
         MoveRequest {
             shard,
@@ -72,7 +75,7 @@ impl MoveOrder {
             }
             MoveAnswer::Moving(home) => {
                 self.begun = Some(home);
-                return MoveProgress::AskAgain;
+                return MoveProgress::Retry;
             }
             MoveAnswer::Moved(home) => home,
         };
@@ -80,10 +83,10 @@ impl MoveOrder {
             return MoveProgress::Arrived(begun);
         }
         if found.generation <= self.known.generation {
-            return MoveProgress::LostSight;
+            return MoveProgress::Inconsistent;
         }
         self.known = found;
-        MoveProgress::AskAgain
+        MoveProgress::Retry
     }
 }
 
@@ -102,11 +105,11 @@ mod tests {
     }
 
     #[test]
-    fn a_move_is_ordered_once_and_then_asked_after_until_it_has_arrived() {
+    fn a_move_is_requested_once_and_then_polled_until_it_completes() {
         let mut order = MoveOrder::new(shard(1), shard(2));
         let first = MoveRequest { shard: shard(1), to: shard(2), needs_replicas: true };
         assert_eq!(order.next(), first);
-        assert_eq!(order.on(MoveAnswer::Moving(home(1, 2))), MoveProgress::AskAgain);
+        assert_eq!(order.on(MoveAnswer::Moving(home(1, 2))), MoveProgress::Retry);
         let after = MoveRequest { shard: shard(1), to: shard(1), needs_replicas: false };
         assert_eq!(order.next(), after);
         let arrived = MoveProgress::Arrived(home(1, 2));
@@ -114,15 +117,15 @@ mod tests {
     }
 
     #[test]
-    fn a_conversation_that_moved_before_is_followed() {
+    fn a_redirect_for_a_previously_moved_conversation_is_followed() {
         let mut order = MoveOrder::new(shard(1), shard(3));
-        assert_eq!(order.on(MoveAnswer::Moved(home(4, 2))), MoveProgress::AskAgain);
+        assert_eq!(order.on(MoveAnswer::Moved(home(4, 2))), MoveProgress::Retry);
         assert_eq!(order.next().shard, shard(2));
-        assert_eq!(order.on(MoveAnswer::Moved(home(4, 2))), MoveProgress::LostSight);
+        assert_eq!(order.on(MoveAnswer::Moved(home(4, 2))), MoveProgress::Inconsistent);
     }
 
     #[test]
-    fn one_that_is_there_already_does_not_move() {
+    fn a_conversation_already_at_the_destination_does_not_move() {
         let mut order = MoveOrder::new(shard(1), shard(1));
         assert!(!order.next().needs_replicas);
         let there = MoveProgress::Arrived(home(0, 1));
@@ -130,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_begun_move_that_another_order_sends_on_has_arrived() {
+    fn a_move_completes_even_if_another_command_moves_the_conversation_again() {
         let mut order = MoveOrder::new(shard(1), shard(2));
         order.on(MoveAnswer::Moving(home(1, 2)));
         let arrived = MoveProgress::Arrived(home(1, 2));

@@ -1,35 +1,39 @@
-//! What an owner does with requests for conversations that it does not serve, and with those who
-//! watch one that leaves. It may say where a conversation is only when it has arrived there, and
-//! only by what is confirmed; until then requests wait.
+//! Handles requests for conversations that a shard owner does not serve, and the watchers of
+//! conversations that move away.
+//!
+//! The owner may redirect only after the conversation has arrived at its destination and the new
+//! location is confirmed. Until then, requests wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use wire::change::Home;
 use wire::{ConversationId, ShardId, Slot};
 
-/// Arrivals remembered whose replication is awaited. For any more it is found out from the start
-/// each time they are asked for.
+/// Maximum number of arrivals tracked while they await replication. Beyond that, the slot to wait
+/// for is determined again on each request.
 const ARRIVALS_MAX: usize = 4_096;
 
-/// What to do with one request.
+/// The action to take for a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Redirect {
-    /// It waits; [`Redirects::look_again`] returns it.
+    /// The request waits until [`Redirects::look_again`] returns its conversation.
     Wait,
-    /// It waits until the conversation is reloaded. `begin`: nobody has begun to.
+    /// The request waits until the conversation is reloaded. If `begin` is true, the caller must
+    /// start the reload.
     Reload { begin: bool },
-    /// It is told that the conversation is there.
+    /// The request is redirected to this home.
     To(Home),
 }
 
 /// The redirects of one shard in one term.
 #[derive(Clone, Debug, Default)]
 pub struct Redirects {
-    /// With requests that wait to be told where they are.
+    /// Conversations with requests that are waiting for a redirect.
     waiting: BTreeSet<ConversationId>,
-    /// Where they are is unconfirmed: they are reloaded soon.
+    /// Conversations whose location is unconfirmed and that will be reloaded.
     unconfirmed: BTreeSet<ConversationId>,
-    /// They have left, and those who watch are not told yet: where to, and before which slot.
+    /// Conversations that have moved out but whose watchers have not been notified, each with its
+    /// destination and a slot after its `MovedOut`.
     departing: BTreeMap<ConversationId, (Home, Slot)>,
     /// Moves whose acknowledgement waits for full replication: (conversation, move) -> the slot
     /// that every region must reach.
@@ -37,18 +41,20 @@ pub struct Redirects {
 }
 
 impl Redirects {
-    /// A request came for a conversation that is `elsewhere`, as seen from `here`. `may_tell`: its
-    /// move is finished. `is_confirmed`: no lost region can take the move back.
+    /// Handles a request at shard `here` for a conversation whose home is `elsewhere`.
+    /// `may_redirect` is true if the move has finished. `is_confirmed` is true if losing a region
+    /// can no longer undo the move.
     pub fn on_request(
         &mut self,
         id: ConversationId,
         here: ShardId,
         elsewhere: Home,
-        may_tell: bool,
+        may_redirect: bool,
         is_confirmed: bool,
     ) -> Redirect {
-        // On its way to this shard, or not known to have arrived in the other.
-        if elsewhere.shard == here || !may_tell {
+        // The conversation is moving to this shard, or is not known to have arrived in the other
+        // one.
+        if elsewhere.shard == here || !may_redirect {
             self.waiting.insert(id);
             return Redirect::Wait;
         }
@@ -58,25 +64,25 @@ impl Redirects {
         Redirect::To(elsewhere)
     }
 
-    /// It was reloaded, or could not be.
+    /// Records that reloading a conversation has finished or failed.
     pub fn reloaded(&mut self, id: &ConversationId) {
         self.unconfirmed.remove(id);
     }
 
-    /// `MovedOut` was committed, before this slot.
+    /// Records that `MovedOut` was committed before slot `before`.
     pub fn departed(&mut self, id: ConversationId, to: Home, before: Slot) {
         self.departing.insert(id, (to, before));
     }
 
-    /// Something may have arrived. Returns whom to tell those who watch of, and the conversations
-    /// whose requests are to be looked at again.
+    /// Re-evaluates the pending moves after a possible arrival. Returns the conversations whose
+    /// watchers must now be redirected, and those whose waiting requests must be retried.
     pub fn look_again(
         &mut self,
-        may_tell: impl Fn(&ConversationId, Slot) -> bool,
+        may_redirect: impl Fn(&ConversationId, Slot) -> bool,
     ) -> (Vec<(ConversationId, Home)>, BTreeSet<ConversationId>) {
         let mut arrived = Vec::new();
         self.departing.retain(|id, (to, before)| {
-            let waits = !may_tell(id, *before);
+            let waits = !may_redirect(id, *before);
             if !waits {
                 arrived.push((*id, *to));
             }
@@ -85,9 +91,11 @@ impl Redirects {
         (arrived, std::mem::take(&mut self.waiting))
     }
 
-    /// Whether the arrival of this move is replicated everywhere. `before`: the slot to reach, as
-    /// known now; asked again, an arrival does not come to need more. `reached`: whether the
-    /// replication watermark has reached a slot.
+    /// Returns whether the arrival of move `n` is replicated in every region.
+    ///
+    /// `before` is the slot that replication must reach. The value from the first call is kept, so
+    /// that retries do not raise the target. `reached` returns whether the replication watermark
+    /// has reached a slot.
     pub fn is_replicated(
         &mut self,
         id: ConversationId,
@@ -123,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_waits_until_the_move_may_be_told_and_is_looked_at_once() {
+    fn a_request_waits_until_it_may_be_redirected_and_is_retried_once() {
         let mut redirects = Redirects::default();
         assert_eq!(redirects.on_request(id(), shard(1), to(2), false, true), Redirect::Wait);
         assert_eq!(redirects.on_request(id(), shard(1), to(1), true, true), Redirect::Wait);
@@ -134,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unconfirmed_place_is_reloaded_once_at_a_time() {
+    fn an_unconfirmed_location_has_one_reload_at_a_time() {
         let mut redirects = Redirects::default();
         let ask =
             |redirects: &mut Redirects| redirects.on_request(id(), shard(1), to(2), true, false);
@@ -145,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn those_who_watch_are_told_once_and_not_before_it_has_arrived() {
+    fn watchers_are_notified_once_and_only_after_arrival() {
         let mut redirects = Redirects::default();
         redirects.departed(id(), to(2), Slot(7));
         assert!(redirects.look_again(|_, before| before < Slot(7)).0.is_empty());
@@ -154,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn an_arrival_waits_for_the_slot_it_was_first_asked_with() {
+    fn an_arrival_waits_for_the_slot_given_in_the_first_request() {
         let mut redirects = Redirects::default();
         assert!(!redirects.is_replicated(id(), 1, Slot(5), |slot| slot <= Slot(4)));
         assert!(redirects.is_replicated(id(), 1, Slot(9), |slot| slot <= Slot(5)));

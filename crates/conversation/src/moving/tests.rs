@@ -12,12 +12,12 @@ fn starts(of: &[(u64, u64)]) -> Starts {
     of.iter().map(|&(epoch, slot)| (Epoch(epoch), Slot(slot))).collect()
 }
 
-fn seen(visible: u64, epoch: u64, slot: u64) -> Seen {
+fn seen(visible: u64, epoch: u64, slot: u64) -> DedupeEntry {
     let at = Position { epoch: Epoch(epoch), slot: Slot(slot) };
-    Seen { seq: 1, epoch: Epoch(visible), ts_ms: NOW, fingerprint: 1, at, ver: 2 }
+    DedupeEntry { seq: 1, epoch: Epoch(visible), ts_ms: NOW, fingerprint: 1, at, ver: 2 }
 }
 
-/// Moved from shard 0, in its epoch 3, to shard 1.
+/// Returns the location of a conversation that moved from shard 0, in epoch 3, to shard 1.
 fn moved(durability: Durability, of: &Starts) -> Location {
     let born = Location::born_in(shard(0, durability));
     let moment = DecisionContext {
@@ -32,7 +32,7 @@ fn moved(durability: Durability, of: &Starts) -> Location {
 }
 
 #[test]
-fn only_the_shard_it_is_in_serves_it_and_none_while_it_is_on_its_way() {
+fn only_the_current_shard_serves_a_conversation_and_none_during_a_move() {
     let (from, to) = (shard(0, Durability::Region), shard(1, Durability::Region));
     let here = moved(Durability::Region, &starts(&[(3, 0)]));
     assert!(here.serves(to) && !here.serves(from));
@@ -41,27 +41,27 @@ fn only_the_shard_it_is_in_serves_it_and_none_while_it_is_on_its_way() {
 }
 
 #[test]
-fn the_epoch_that_clients_see_goes_on_from_the_last_shards() {
+fn the_client_visible_epoch_continues_from_the_previous_shard() {
     let here = moved(Durability::MultiRegion, &starts(&[(3, 0)]));
     assert_eq!([1, 2].map(|epoch| here.visible(Epoch(epoch))), [Epoch(4), Epoch(5)]);
 }
 
 #[test]
-fn a_send_of_an_earlier_shard_counts_by_that_shards_starts() {
-    // Epoch 1 of shard 0 lost slot 4 to epoch 3; shard 1 knows nothing of that.
+fn a_send_from_an_earlier_shard_is_validated_by_that_shards_starts() {
+    // In shard 0, epoch 1 lost slot 4 to epoch 3. Shard 1 has no record of that.
     let here = moved(Durability::Region, &starts(&[(1, 0), (3, 4)]));
     let there = starts(&[(1, 0), (2, 7)]);
     assert!(here.counts(&seen(1, 1, 3), &there));
-    assert!(!here.counts(&seen(1, 1, 4), &there), "void in the shard it was decided in");
+    assert!(!here.counts(&seen(1, 1, 4), &there), "void in the shard that sequenced it");
     assert!(here.counts(&seen(3, 3, 4), &there));
-    assert!(here.counts(&seen(4, 1, 4), &there), "the same place in the shard that it is in now");
-    assert!(!here.counts(&seen(4, 1, 7), &there), "void here");
+    assert!(here.counts(&seen(4, 1, 4), &there), "the same position is valid in the current shard");
+    assert!(!here.counts(&seen(4, 1, 7), &there), "void in the current shard");
 }
 
 #[test]
-fn a_row_counts_by_the_starts_of_the_shard_in_which_it_was_written() {
+fn a_row_is_validated_by_the_starts_of_the_shard_that_wrote_it() {
     let stamp = |epoch, slot| Position { epoch: Epoch(epoch), slot: Slot(slot) };
-    // Epoch 1 of shard 0 lost slot 4 to epoch 3; epoch 1 of shard 1, which clients see as 4, lost
+    // In shard 0, epoch 1 lost slot 4 to epoch 3. In shard 1, epoch 1 (client-visible epoch 4) lost
     // slot 7.
     let (left, there) = (starts(&[(1, 0), (3, 4)]), starts(&[(1, 0), (2, 7)]));
     let here = moved(Durability::Region, &left);
@@ -76,7 +76,7 @@ fn a_row_counts_by_the_starts_of_the_shard_in_which_it_was_written() {
     ] {
         assert_eq!(here.row_counts(stamp(row.0, row.1), &there), Some(counts), "{row:?}");
     }
-    // On its way it may yet turn out that it never left: by what the shard that it left says now.
+    // A move in progress may still be undone, so the source shard's current starts apply.
     let on_its_way = Location { arrived: false, ..here.clone() };
     assert_eq!(on_its_way.judge(), shard(0, Durability::Region));
     assert_eq!(on_its_way.row_counts(stamp(3, 9), &left), Some(true));
@@ -88,14 +88,14 @@ fn a_row_counts_by_the_starts_of_the_shard_in_which_it_was_written() {
 }
 
 #[test]
-fn a_conversation_of_a_class_that_never_forks_takes_no_starts_along() {
+fn a_multi_region_conversation_carries_no_epoch_starts() {
     let here = moved(Durability::MultiRegion, &starts(&[(1, 0), (3, 4)]));
     assert!(here.tenures.is_empty());
     assert!(here.counts(&seen(1, 1, 9), &starts(&[(1, 0)])));
 }
 
 #[test]
-fn what_is_taken_along_is_bounded_and_forgotten_in_time() {
+fn carried_tenures_are_bounded_and_expire() {
     let mut here = moved(Durability::Region, &starts(&[(3, 0)]));
     let leave = |here: &Location, now_ms, of: &Starts| {
         let moment = DecisionContext {
@@ -122,7 +122,7 @@ fn what_is_taken_along_is_bounded_and_forgotten_in_time() {
     assert_eq!(
         out.tenures.len(),
         TENURES_MAX,
-        "a month later nobody asks what was sent in the first"
+        "the first tenure has left the deduplication window"
     );
     assert_eq!(out.tenures[0].after, here.tenures[1].after);
     let long: Starts = (0..=STARTS_MAX as u64).map(|n| (Epoch(n + 1), Slot(n))).collect();
@@ -131,7 +131,7 @@ fn what_is_taken_along_is_bounded_and_forgotten_in_time() {
 }
 
 #[test]
-fn it_stays_in_its_zone_and_class_and_below_the_last_epoch() {
+fn a_move_must_keep_zone_and_durability_and_stay_below_the_epoch_limit() {
     let here = Location::born_in(shard(0, Durability::MultiRegion));
     let of = starts(&[(1, 0)]);
     let moment = DecisionContext {
@@ -150,7 +150,7 @@ fn it_stays_in_its_zone_and_class_and_below_the_last_epoch() {
 }
 
 #[test]
-fn of_two_placements_the_later_one_is_kept() {
+fn the_placement_with_the_higher_generation_wins() {
     let placement = |n| Home { generation: n, shard: shard(1, Durability::Region) };
     assert!(supersedes(placement(1), None) && supersedes(placement(3), Some(placement(2))));
     assert!(
@@ -192,57 +192,60 @@ mod the_mover {
     }
 
     #[test]
-    fn a_move_is_offered_once_all_of_it_can_be_read_and_until_it_is_finished() {
+    fn a_move_is_offered_from_when_it_is_readable_until_it_finishes() {
         let mut mover = Mover::new(shard(0, Durability::MultiRegion), None);
         mover.take(&frame(0, &[]));
         mover.take(&frame(1, &[7]));
         assert!(offered(&mover).is_empty());
         mover.reach(Slot(1));
-        assert!(offered(&mover).is_empty(), "its own frame is not there yet");
+        assert!(offered(&mover).is_empty(), "the frame with the move is not readable yet");
         mover.reach(Slot(2));
         assert_eq!((offered(&mover), offered(&mover)), (vec![id(7)], vec![id(7)]));
-        mover.taken_in(id(7), 2);
-        assert_eq!(offered(&mover).len(), 1, "that was another move");
-        mover.taken_in(id(7), 1);
+        mover.transfer_accepted(id(7), 2);
+        assert_eq!(offered(&mover).len(), 1, "a different move was accepted");
+        mover.transfer_accepted(id(7), 1);
         assert!(offered(&mover).is_empty());
     }
 
     #[test]
-    fn the_cursor_stays_before_the_first_move_that_is_not_finished() {
+    fn the_cursor_stays_before_the_first_unfinished_move() {
         let mut mover = Mover::new(shard(0, Durability::MultiRegion), None);
         mover.take(&frame(0, &[]));
         mover.take(&frame(1, &[7]));
         mover.take(&frame(2, &[8]));
-        mover.taken_in(id(8), 1);
+        mover.transfer_accepted(id(8), 1);
         let cursor = mover.cursor();
         assert_eq!(cursor, Position { epoch: Epoch(2), slot: Slot(1) });
         let mut later = Mover::new(shard(0, Durability::MultiRegion), Some(cursor));
         later.take(&frame(2, &[8]));
-        assert_eq!(later.next_slot(), Slot(1), "a frame that is not the next one is passed over");
+        assert_eq!(later.next_slot(), Slot(1), "a frame at any other slot is ignored");
         later.take(&frame(1, &[7]));
         later.reach(Slot(3));
         assert_eq!(offered(&later), [id(7)]);
-        mover.taken_in(id(7), 1);
+        mover.transfer_accepted(id(7), 1);
         assert_eq!(mover.cursor().slot, Slot(3));
     }
 
     #[test]
-    fn who_asks_waits_until_it_has_arrived() {
+    fn requests_wait_until_the_conversation_has_arrived() {
         let mut mover = Mover::new(shard(0, Durability::MultiRegion), None);
-        assert!(!mover.may_tell(&id(7), Slot(1)), "what took it away is not even taken");
+        assert!(
+            !mover.may_redirect(&id(7), Slot(1)),
+            "the frame with the move has not been processed"
+        );
         mover.take(&frame(0, &[7]));
-        assert!(!mover.may_tell(&id(7), Slot(1)));
-        assert!(mover.may_tell(&id(8), Slot(1)));
+        assert!(!mover.may_redirect(&id(7), Slot(1)));
+        assert!(mover.may_redirect(&id(8), Slot(1)));
         mover.arrived(id(7), 1);
-        assert!(mover.may_tell(&id(7), Slot(1)));
+        assert!(mover.may_redirect(&id(7), Slot(1)));
         mover.reach(Slot(1));
-        assert_eq!(offered(&mover), [id(7)], "a region may yet be lost, and its arrival with it");
-        mover.taken_in(id(7), 1);
-        assert!(mover.may_tell(&id(7), Slot(1)) && offered(&mover).is_empty());
+        assert_eq!(offered(&mover), [id(7)], "losing a region could still undo the arrival");
+        mover.transfer_accepted(id(7), 1);
+        assert!(mover.may_redirect(&id(7), Slot(1)) && offered(&mover).is_empty());
     }
 
     #[test]
-    fn moves_that_are_not_finished_are_bounded() {
+    fn the_number_of_unfinished_moves_is_bounded() {
         let mut mover = Mover::new(shard(0, Durability::MultiRegion), None);
         for slot in 0..MOVES_OPEN_MAX as u64 {
             assert!(mover.has_room());

@@ -1,4 +1,4 @@
-//! What the devices of ended sessions had set, until a resume asks for it.
+//! Retains the presence settings of ended sessions until they are resumed.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -7,27 +7,28 @@ use wire::presence::DevicePresence;
 
 use super::TenantUser;
 
-/// Sessions of one user. Full: their oldest is forgotten.
+/// Maximum number of ended sessions per user. At the limit, the user's oldest session is evicted.
 const PER_USER_MAX: usize = 8;
-/// Of all users. Full: the one that expires first is forgotten, and its device starts as a new one.
+/// Memory limit across all users. At the limit, the session that expires first is evicted, and its
+/// device resumes with default settings.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
-/// An upper estimate of a session without watches.
+/// Upper estimate of the size of a session without watches.
 const SESSION_BYTES: usize = 512;
 
-/// When it expires, milliseconds, and the number of its resume ticket.
+/// A session's expiry time in milliseconds, and the number of its resume ticket.
 type Key = (u64, u128);
 
-/// See the module.
+/// The presence settings of ended sessions, by resume ticket.
 #[derive(Debug, Default)]
 pub struct EndedSessions {
     sessions: BTreeMap<Key, (TenantUser, DevicePresence)>,
-    /// Oldest first.
+    /// Each user's sessions, oldest first.
     by_user: HashMap<TenantUser, Vec<Key>>,
     bytes: usize,
 }
 
 impl EndedSessions {
-    /// Remembers a session until `expires_ms`, if its device had set anything.
+    /// Retains a session until `expires_ms`, unless its device has the default settings.
     pub fn keep(
         &mut self,
         user: TenantUser,
@@ -36,7 +37,7 @@ impl EndedSessions {
         expires_ms: u64,
     ) {
         self.take(&user, ticket);
-        // Long lists of watches must not push out that somebody is invisible.
+        // Long watch lists must not evict another user's invisible state.
         if self.bytes > BYTES_MAX / 2 {
             device.watches = Vec::new();
         }
@@ -54,13 +55,13 @@ impl EndedSessions {
         self.expire(0);
     }
 
-    /// Takes out what the session of this ticket had set.
+    /// Removes and returns the settings of the session with this ticket.
     pub fn take(&mut self, user: &TenantUser, ticket: u128) -> Option<DevicePresence> {
         let key = *self.by_user.get(user)?.iter().find(|(_, number)| *number == ticket)?;
         self.remove(key)
     }
 
-    /// Forgets what is too old, and what has no room.
+    /// Evicts expired sessions, and further sessions while the memory limit is exceeded.
     pub fn expire(&mut self, now_ms: u64) {
         while let Some((&key @ (expires_ms, _), _)) = self.sessions.first_key_value()
             && (expires_ms <= now_ms || self.bytes > BYTES_MAX)
@@ -102,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_with_sessions_without_end_pushes_out_only_their_own() {
+    fn a_user_with_many_sessions_evicts_only_their_own() {
         let mut ended = EndedSessions::default();
         ended.keep(user("ann"), 0, device(1), 10);
         (1..=1_000).for_each(|ticket| ended.keep(user("eve"), ticket, device(1_000), 20));
@@ -116,7 +117,7 @@ mod tests {
         let mut ended = EndedSessions::default();
         (0..500).for_each(|n| ended.keep(user(&format!("u{n}")), n, device(1_000), 20));
         assert!((BYTES_MAX / 2..=BYTES_MAX).contains(&ended.bytes));
-        assert_eq!(ended.sessions.len(), 500, "watches went, and no state");
+        assert_eq!(ended.sessions.len(), 500, "watches were dropped but every session was kept");
         ended.expire(20);
         assert_eq!((ended.bytes, ended.sessions.len(), ended.by_user.len()), (0, 0, 0));
     }

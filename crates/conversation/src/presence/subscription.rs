@@ -1,5 +1,5 @@
-//! What one node asks of a presence hub. Everything is asked again on a new stream, so nothing that
-//! a break has swallowed stays missing.
+//! A node's subscriptions at a presence hub. All subscriptions are resent on a new stream, so no
+//! state stays missing after a disconnect.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -7,15 +7,15 @@ use wire::stream::{PRESENCE_USERS_PER_FRAME, ToPresenceHub};
 
 use super::TenantUser;
 
-/// See the module.
+/// The users that a node watches at one hub, and the numbers that identify them on the stream.
 #[derive(Debug, Default)]
 pub struct Subscription {
     numbers: HashMap<TenantUser, u32>,
     users: BTreeMap<u32, TenantUser>,
-    /// Numbers from here on are not asked about yet.
+    /// The first number that has not been sent to the hub yet.
     unasked: u32,
     unwatched: Vec<u32>,
-    /// No number is used twice on a stream.
+    /// The next number to assign. Numbers are never reused on a stream.
     next: u32,
 }
 
@@ -36,7 +36,7 @@ impl Subscription {
         }
     }
 
-    /// A new stream.
+    /// Renumbers the users for a new stream, so that all subscriptions are sent again.
     pub fn begin_stream(&mut self) {
         self.unwatched.clear();
         let users = std::mem::take(&mut self.users).into_values();
@@ -45,13 +45,13 @@ impl Subscription {
         (self.unasked, self.next) = (0, u32::try_from(self.users.len()).unwrap_or(u32::MAX));
     }
 
-    /// The user whom the hub calls by this number; none: no longer watched.
+    /// Returns the user with this number, or `None` if the user is no longer watched.
     #[must_use]
     pub fn user(&self, number: u32) -> Option<&TenantUser> {
         self.users.get(&number)
     }
 
-    /// The next frame; none: the hub knows everything.
+    /// Returns the next frame to send, or `None` if the hub is up to date.
     pub fn frame(&mut self) -> Option<ToPresenceHub> {
         if !self.unwatched.is_empty() {
             let left = self.unwatched.len().saturating_sub(PRESENCE_USERS_PER_FRAME);
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_is_never_used_twice_on_a_stream_and_a_new_stream_asks_for_everything() {
+    fn numbers_are_not_reused_on_a_stream_and_a_new_stream_resubscribes_to_all_users() {
         let mut asked = Subscription::default();
         (0..3).for_each(|n| asked.watch(user(n)));
         asked.unwatch(&user(1));
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn many_users_are_asked_about_in_several_frames() {
+    fn a_large_subscription_is_split_into_several_frames() {
         let mut asked = Subscription::default();
         (0..PRESENCE_USERS_PER_FRAME + 1).for_each(|n| asked.watch(user(n)));
         let frames: Vec<_> = std::iter::from_fn(|| asked.frame()).collect();

@@ -4,11 +4,11 @@ use wire::{ConversationId, Position};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// What a user's own stream was told last of the messages in a conversation. A row of its own,
-/// because such a note does not know what the [`InboxRow`](super::InboxRow) says.
+/// The latest activity note that a user stream received for a conversation. It is a separate row
+/// because a note does not contain the fields of the [`InboxRow`](super::InboxRow).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActivityRow {
-    /// The user's own stream.
+    /// The user stream.
     pub stream: ConversationId,
     pub last: Activity,
     /// See [`HeadRow::at`](super::HeadRow::at).

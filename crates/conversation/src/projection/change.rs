@@ -9,45 +9,48 @@ use super::message::seq_of;
 use super::row::{ClusteringKey, Kind, Partition, Projection};
 use super::value;
 
-/// Any change, for catching up by `ver`.
+/// A change of any kind, for readers that catch up by `ver`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeRow {
     pub conversation: ConversationId,
     pub ver: u64,
-    /// The place in the log of its shard. The row counts only if
-    /// [`Starts::owns`](crate::shard::Starts::owns) it.
+    /// Position in the shard's log. The row is valid only if
+    /// [`Starts::owns`](crate::shard::Starts::owns) returns true for this position.
     pub at: Position,
     pub content: Content,
 }
 
-/// What a [`ChangeRow`] says.
+/// The content of a [`ChangeRow`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// [`Recorded::bytes`].
+    /// The change, encoded as [`Recorded::bytes`].
     Change(Bytes),
-    /// The [`MessageRow`](super::MessageRow) with this seq: a body is kept once.
+    /// A reference to the [`MessageRow`](super::MessageRow) with this seq, so that the body is
+    /// stored only once.
     Message(u64),
-    /// An edit or deletion of that message: [`Recorded::bytes`], without the content.
+    /// An edit or deletion of the message with this seq, encoded as [`Recorded::bytes`] without the
+    /// message content.
     Revised(u64, Bytes),
 }
 
-/// A [`ChangeRow`] that was read.
+/// A decoded [`ChangeRow`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeEntry {
     pub at: Position,
-    pub what: What,
+    pub what: ChangeContent,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum ChangeContent {
     Change(Box<Recorded>),
-    /// The message with this seq.
+    /// A reference to the message with this seq.
     Message(u64),
-    /// An edit or deletion of that message, without the content.
+    /// An edit or deletion of the message with this seq, without the message content.
     Revised(u64, Box<Recorded>),
 }
 
-/// As it is stored. A message has no bytes here, and most other changes no seq.
+/// The stored form of a [`ChangeRow`]. `change` is empty for a message, and `seq` is `None` for
+/// most other changes.
 #[derive(Serialize, Deserialize)]
 struct Value<'a> {
     at: Position,
@@ -81,27 +84,27 @@ impl Projection for ChangeRow {
         let Value { at, seq, change } = value::decode(value)?;
         let recorded = || Recorded::from_bytes(Bytes::copy_from_slice(change)).ok().map(Box::new);
         let what = match seq {
-            Some(seq) if change.is_empty() => What::Message(seq),
-            Some(seq) => What::Revised(seq, recorded()?),
-            None => What::Change(recorded()?),
+            Some(seq) if change.is_empty() => ChangeContent::Message(seq),
+            Some(seq) => ChangeContent::Revised(seq, recorded()?),
+            None => ChangeContent::Change(recorded()?),
         };
         Some(ChangeEntry { at, what })
     }
 }
 
 impl ChangeEntry {
-    /// The seq of the message that the reader still has to fetch.
+    /// Returns the seq of the message that must be fetched to complete this entry, if any.
     #[must_use]
     pub fn seq(&self) -> Option<u64> {
         match self.what {
-            What::Change(_) => None,
-            What::Message(seq) | What::Revised(seq, _) => Some(seq),
+            ChangeContent::Change(_) => None,
+            ChangeContent::Message(seq) | ChangeContent::Revised(seq, _) => Some(seq),
         }
     }
 }
 
-/// The changes of these entries with the messages they name, up to the first message that is
-/// missing: it is on its way, and the caller asks again.
+/// Joins entries with the messages that they refer to. Stops at the first missing message, whose
+/// row has not arrived yet, so the caller should read again later.
 #[must_use]
 pub fn with_messages(
     entries: Vec<ChangeEntry>,
@@ -110,14 +113,16 @@ pub fn with_messages(
     let messages: BTreeMap<u64, Recorded> =
         messages.into_iter().filter_map(|change| Some((seq_of(&change)?, change))).collect();
     let whole = entries.into_iter().map_while(|entry| match entry.what {
-        What::Change(change) => Some((entry.at, *change)),
-        What::Message(seq) => Some((entry.at, messages.get(&seq)?.clone())),
-        What::Revised(seq, change) => Some((entry.at, revised(*change, messages.get(&seq)?))),
+        ChangeContent::Change(change) => Some((entry.at, *change)),
+        ChangeContent::Message(seq) => Some((entry.at, messages.get(&seq)?.clone())),
+        ChangeContent::Revised(seq, change) => {
+            Some((entry.at, revised(*change, messages.get(&seq)?)))
+        }
     });
     whole.collect()
 }
 
-/// The edit with what the message says now. What it said in between is not kept.
+/// Fills in an edit with the current content of the message. Intermediate versions are not stored.
 fn revised(change: Recorded, message: &Recorded) -> Recorded {
     let mut change = change.into_change();
     if let (Event::Revised(revised), Some(now)) = (&mut change.event, message.event.message()) {

@@ -3,20 +3,20 @@ use wire::{ClientMsgId, ConversationId, UserId};
 
 use super::row::{ClusteringKey, Kind, Partition, Projection};
 use super::value;
-use crate::dedupe::Seen;
+use crate::dedupe::DedupeEntry;
 
-/// What a `client_msg_id` became. May be forgotten 30 days after `seen.ts_ms`.
+/// The result of the request with a given `client_msg_id`. May expire 30 days after `seen.ts_ms`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DedupeRow {
     pub conversation: ConversationId,
     pub sender: UserId,
     pub client_msg_id: ClientMsgId,
-    pub seen: Seen,
+    pub seen: DedupeEntry,
 }
 
 impl Projection for DedupeRow {
     const KIND: Kind = Kind::Dedupe;
-    type Read = Seen;
+    type Read = DedupeEntry;
 
     fn partition(&self) -> Partition {
         Partition::Sender(self.conversation, self.sender.clone())
@@ -30,7 +30,7 @@ impl Projection for DedupeRow {
         value::encode(&self.seen)
     }
 
-    fn read(value: &[u8]) -> Option<Seen> {
+    fn read(value: &[u8]) -> Option<DedupeEntry> {
         value::decode(value)
     }
 }

@@ -4,16 +4,16 @@ use wire::{ConversationId, Position, TenantId, UserId};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// What a conversation was created as.
+/// The properties of a conversation at its creation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FactsRow {
     pub conversation: ConversationId,
     pub tenant: TenantId,
-    /// A group's name.
+    /// The name, if the conversation is a group.
     pub name: Option<SmolStr>,
-    /// The user who asked for it.
+    /// The user who created the conversation.
     pub by: UserId,
-    /// Milliseconds since 1970.
+    /// Creation time, in milliseconds since the Unix epoch.
     pub ts_ms: u64,
     /// See [`HeadRow::at`](super::HeadRow::at).
     pub at: Position,

@@ -3,17 +3,17 @@ use wire::{ConversationId, Epoch, Position};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// How far a conversation has come: its last change.
+/// The head of a conversation: its latest change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeadRow {
     pub conversation: ConversationId,
     pub head_ver: u64,
     pub epoch: Epoch,
-    /// When the change was ordered, milliseconds since 1970.
+    /// Time at which the change was sequenced, in milliseconds since the Unix epoch.
     pub ts_ms: u64,
-    /// The [`stamp`](crate::moving::stamp): a place in the log, with the epoch as clients see it.
-    /// The row counts only if its shard [owns](crate::shard::Starts::owns) that place: rows that
-    /// are lost with a region may have been replicated or read before.
+    /// The [`stamp`](crate::moving::stamp): a log position, with the epoch that clients see. The
+    /// row is valid only if its shard [owns](crate::shard::Starts::owns) that position, because
+    /// rows of frames lost with a region may already have been replicated or read.
     pub at: Position,
 }
 

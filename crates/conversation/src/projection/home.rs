@@ -5,7 +5,7 @@ use crate::moving::Location;
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// The shard that a conversation is in. No row: the one it was born in.
+/// The shard that a conversation is in. Without this row, it is in the shard where it was created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HomeRow {
     pub conversation: ConversationId,

@@ -5,24 +5,25 @@ use wire::{ConversationId, Position};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// A conversation in a user's own stream.
+/// A conversation listed in a user stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InboxRow {
-    /// The user's own stream.
+    /// The user stream.
     pub stream: ConversationId,
     pub conversation: ConversationId,
-    /// A group's name.
+    /// The name, if the conversation is a group.
     pub name: Option<SmolStr>,
     /// The first seq that may count as unread.
     pub joined_seq: u64,
-    /// The `ver`, in that conversation, of the last note that counted.
+    /// The conversation's `ver` in the last membership note that was applied.
     pub at_ver: u64,
-    /// The user left. The row stays, so that an older note cannot bring it back.
+    /// Whether the user has left. The row is kept so that an older note cannot restore the
+    /// conversation.
     pub left: bool,
     /// See [`HeadRow::at`](super::HeadRow::at).
     pub at: Position,
-    /// When the stream was told that the user joined, milliseconds since 1970; 0 in rows of older
-    /// versions.
+    /// Time at which the user stream recorded the join, in milliseconds since the Unix epoch. 0 in
+    /// rows written by older versions.
     #[serde(default)]
     pub joined_ms: u64,
 }

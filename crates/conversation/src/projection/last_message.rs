@@ -3,14 +3,14 @@ use wire::{ConversationId, Position};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// The last message of a conversation. A row of its own, because a change of members does not know
-/// it.
+/// The last message of a conversation. It is separate from the head row because other changes, such
+/// as membership changes, do not contain it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastMessageRow {
     pub conversation: ConversationId,
-    /// The `head_seq` of the conversation; 0 without a row.
+    /// The conversation's `head_seq`, which is 0 if this row does not exist.
     pub seq: u64,
-    /// When the message was ordered, milliseconds since 1970.
+    /// Time at which the message was sequenced, in milliseconds since the Unix epoch.
     pub ts_ms: u64,
     /// See [`HeadRow::at`](super::HeadRow::at).
     pub at: Position,

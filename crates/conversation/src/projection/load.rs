@@ -1,4 +1,4 @@
-//! What the sequencer loads of a conversation, row by row.
+//! Collects the rows from which the sequencer loads a conversation.
 
 use super::{
     ActivityRow, BlockRow, ConfiguredRow, EntryRow, FactsRow, HeadRow, HomeRow, InboxRow,
@@ -8,8 +8,8 @@ use super::{
 use crate::sequencer::LoadedConversation;
 
 impl LoadedConversation {
-    /// Adds a row; rows of kinds that the sequencer does not load are passed over. Nothing when
-    /// this version cannot read it.
+    /// Adds a row, ignoring kinds that the sequencer does not need. Returns `None` if this version
+    /// cannot decode the row.
     #[must_use]
     pub fn add(&mut self, kind: Kind, value: &[u8]) -> Option<()> {
         match kind {

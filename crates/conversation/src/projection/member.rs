@@ -3,14 +3,15 @@ use wire::{ConversationId, Position, UserId};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// A member, or a former one.
+/// A current or former member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRow {
     pub conversation: ConversationId,
     pub user: UserId,
     /// The first seq that may count as unread.
     pub joined_seq: u64,
-    /// The user left or was removed. The row stays, so that an older one cannot bring them back.
+    /// Whether the user left or was removed. The row is kept so that an older row cannot restore
+    /// the membership.
     pub gone: bool,
     /// See [`HeadRow::at`](super::HeadRow::at).
     pub at: Position,

@@ -3,8 +3,8 @@ use wire::{ConversationId, UserId};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// A message mentioned a user when it was sent, or last edited. Whether it still does, the message
-/// says.
+/// Records that a message mentioned a user when it was sent or edited. Readers must check the
+/// message to see whether it still does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MentionRow {
     pub conversation: ConversationId,

@@ -4,12 +4,12 @@ use wire::change::{Change, Recorded};
 
 use super::row::{ClusteringKey, Kind, Partition, Projection};
 
-/// A message, for pages of history.
+/// A message, for reading pages of history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageRow {
     pub conversation: ConversationId,
     pub seq: u64,
-    /// [`Recorded::bytes`] of a message.
+    /// The change that sent the message, encoded as [`Recorded::bytes`].
     pub change: Bytes,
 }
 
@@ -34,7 +34,7 @@ impl Projection for MessageRow {
     }
 }
 
-/// The seq of a change that is a message.
+/// Returns the seq of a change if it is a message.
 pub(super) fn seq_of(change: &Change) -> Option<u64> {
     change.event.message().map(|message| message.seq)
 }

@@ -5,10 +5,10 @@ use wire::{ConversationId, Position, UserId};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// What a user says of themself and allows.
+/// A user's profile and privacy settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProfileRow {
-    /// The user's own stream.
+    /// The user stream.
     pub stream: ConversationId,
     pub profile: Profile,
     pub settings: UserSettings,
@@ -17,10 +17,10 @@ pub struct ProfileRow {
     pub at: Position,
 }
 
-/// A user who is blocked, or was.
+/// A user who is or was blocked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockRow {
-    /// The own stream of who blocks them, or the direct conversation of the two.
+    /// The blocking user's stream, or the direct conversation between the two users.
     pub conversation: ConversationId,
     pub user: UserId,
     pub active: bool,
@@ -29,10 +29,11 @@ pub struct BlockRow {
     pub at: Position,
 }
 
-/// What a user wants of a conversation. A row of its own: it outlives that they leave and come back.
+/// A user's settings for a conversation. They have a separate row so that they survive leaving and
+/// rejoining.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfiguredRow {
-    /// The user's own stream.
+    /// The user stream.
     pub stream: ConversationId,
     pub conversation: ConversationId,
     pub settings: ConversationSettings,

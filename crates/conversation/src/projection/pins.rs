@@ -3,7 +3,7 @@ use wire::{ConversationId, Position};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// The pinned messages of a conversation, the one pinned last at the end.
+/// The pinned messages of a conversation, in the order in which they were pinned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinsRow {
     pub conversation: ConversationId,

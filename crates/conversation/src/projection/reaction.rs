@@ -4,13 +4,13 @@ use wire::{ConversationId, UserId};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// How many users react to a message in one way.
+/// The number of users who reacted to a message with one emoji.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReactionRow {
     pub conversation: ConversationId,
     pub seq: u64,
     pub emoji: SmolStr,
-    /// 0: nobody any more.
+    /// 0 once all of these reactions have been removed.
     pub count: u32,
 }
 
@@ -26,14 +26,14 @@ impl WholeRow for ReactionRow {
     }
 }
 
-/// Whether a user reacts to a message in one way.
+/// One user's reaction to a message with one emoji.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReactorRow {
     pub conversation: ConversationId,
     pub seq: u64,
     pub emoji: SmolStr,
     pub user: UserId,
-    /// False: no longer.
+    /// `false` once the reaction has been removed.
     pub active: bool,
 }
 

@@ -3,10 +3,10 @@ use wire::{ConversationId, UserId};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// How far a user has read a conversation, or written in it.
+/// The seq up to which a user has read a conversation. Sending a message also advances it.
 ///
-/// It lies under the conversation: names of users are unique only inside a tenant, and a frame of
-/// messages does not repeat the tenant.
+/// The row is keyed by conversation, because user names are unique only within a tenant and a frame
+/// of messages does not include the tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadCursorRow {
     pub conversation: ConversationId,

@@ -5,21 +5,21 @@ use wire::{ConversationId, DeviceId, Position, Slot, UserId};
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 use crate::receipts::device_number;
 
-/// The stamp of a receipt is its seq: of two the one that says more counts, whoever wrote it and
-/// when. So a cursor never moves back.
+/// Returns the stamp of a receipt, which is its seq. The receipt with the higher seq wins
+/// regardless of writer and time, so a cursor never moves backwards.
 #[must_use]
 pub fn stamp_of_receipt(seq: u64) -> Position {
     Position { slot: Slot(seq), ..Position::default() }
 }
 
-/// How far a user says that they have read a conversation. See also
+/// The seq up to which a user has reported reading a conversation. See also
 /// [`ReadCursorRow`](super::ReadCursorRow).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadReceiptRow {
     pub conversation: ConversationId,
     pub user: UserId,
     pub seq: u64,
-    /// Others are not shown it.
+    /// Whether the receipt is hidden from other users.
     pub private: bool,
 }
 
@@ -35,18 +35,19 @@ impl WholeRow for ReadReceiptRow {
     }
 }
 
-/// How far a device has got a conversation.
+/// The seq up to which a device has received a conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeliveredRow {
     pub conversation: ConversationId,
     pub user: UserId,
-    /// None: those without a name of their own.
+    /// `None` for all devices without an ID.
     pub device: Option<DeviceId>,
     pub seq: u64,
 }
 
 impl DeliveredRow {
-    /// Where the rows of a conversation lie: so that those of one user can be read alone.
+    /// Returns the partition that holds these rows for a conversation. It allows reading the rows
+    /// of a single user.
     #[must_use]
     pub fn place(conversation: ConversationId) -> Partition {
         Partition::Bucket(conversation, 0)

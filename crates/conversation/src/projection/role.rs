@@ -4,9 +4,9 @@ use wire::{ConversationId, Position, UserId};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// What a member may do. A row of its own, because a change of role does not know when the member
-/// joined. Counts only beside a [`MemberRow`](super::MemberRow) that is not gone; every join writes
-/// both.
+/// A member's role. It is a separate row because a role change does not contain the member's join
+/// position. The role applies only while the [`MemberRow`](super::MemberRow) is not marked as gone.
+/// Every join writes both rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RoleRow {
     pub conversation: ConversationId,

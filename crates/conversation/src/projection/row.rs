@@ -1,4 +1,4 @@
-//! The form in which a store keeps a row, whatever its type.
+//! The untyped form in which a store holds rows.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -10,12 +10,12 @@ use wire::{ClientMsgId, ConversationId, ConversationKind, Position, UserId};
 use super::value;
 use crate::channel::segment_of;
 
-/// A type of row: how its rows are numbered, where they lie, and what they hold. A new one is a
-/// file beside these, a [`Kind`], and a read in the store.
+/// A row type, which defines the kind, key and value of its rows. Adding one requires a file in
+/// this module, a [`Kind`], and a read method in the store.
 pub trait Projection {
     const KIND: Kind;
 
-    /// What a reader gets from a value.
+    /// The type that readers decode a value into.
     type Read;
 
     fn partition(&self) -> Partition;
@@ -24,11 +24,12 @@ pub trait Projection {
 
     fn value(&self) -> Bytes;
 
-    /// The inverse of [`Projection::value`]; nothing when this version cannot read it.
+    /// Decodes the result of [`Projection::value`]. Returns `None` if this version cannot decode
+    /// it.
     fn read(value: &[u8]) -> Option<Self::Read>;
 }
 
-/// A [`Projection`] whose value is the row itself, all of its fields.
+/// A [`Projection`] whose value is the serialized row with all of its fields.
 pub trait WholeRow: Serialize + DeserializeOwned {
     const KIND: Kind;
 
@@ -58,7 +59,7 @@ impl<T: WholeRow> Projection for T {
     }
 }
 
-/// The type of a row, as it is stored: numbers are never reused.
+/// The stored type tag of a row. Numbers must never be reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Kind {
@@ -132,9 +133,10 @@ impl Kind {
         Self::ALL.into_iter().find(|kind| kind.code() == code)
     }
 
-    /// Whether a term writes nearly all rows of this kind once. A store keeps every version of them,
-    /// and reads the newest. (Written again are a message that is edited or deleted, and what became
-    /// of a `client_msg_id` that comes again after it was forgotten.)
+    /// Returns whether a term normally writes each row of this kind only once. A store keeps every
+    /// version of such rows and reads the newest. The exceptions are the row of an edited or
+    /// deleted message, and the dedupe row of a `client_msg_id` that is reused after it has
+    /// expired.
     #[must_use]
     pub fn is_write_once(self) -> bool {
         match self {
@@ -165,7 +167,7 @@ impl Kind {
         }
     }
 
-    /// Whether a partition holds one row of this kind at most ([`ClusteringKey::Only`]).
+    /// Returns whether a partition holds at most one row of this kind ([`ClusteringKey::Only`]).
     #[must_use]
     pub fn is_single(self) -> bool {
         match self {
@@ -200,33 +202,35 @@ impl Kind {
     }
 }
 
-/// The rows that are read and written together. A store has a table for each of these shapes, not
-/// for each type of row.
+/// A partition key, which groups rows that are read and written together. A store has one table per
+/// variant, not per row type.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Partition {
     /// Rows about a conversation or a user stream.
     Conversation(ConversationId),
-    /// Numbered rows of a conversation, 2,048 of a kind in each: [`Partition::bucket`]. Also
-    /// a [segment](Partition::segment) of a channel's members.
+    /// A bucket of a conversation's numbered rows, covering 2,048 numbers ([`Partition::bucket`]),
+    /// or a [segment](Partition::segment) of a channel's members.
     Bucket(ConversationId, u64),
-    /// Rows about the sends of one user to a conversation. A store may forget them after 30 days.
+    /// Rows about one user's sends to a conversation. A store may expire them after 30 days.
     Sender(ConversationId, UserId),
 }
 
 impl Partition {
-    /// The partition of a row with this seq or ver; they start at 1 and are dense.
+    /// Returns the partition of the row with seq or ver `n`. These numbers start at 1 and have no
+    /// gaps.
     #[must_use]
     pub fn bucket(conversation: ConversationId, n: u64) -> Self {
         Self::Bucket(conversation, n.saturating_sub(1) / SEQS_PER_BUCKET)
     }
 
-    /// The partition of one segment of a channel's members.
+    /// Returns the partition of one segment of a channel's members.
     #[must_use]
     pub fn segment(channel: ConversationId, segment: u8) -> Self {
         Self::Bucket(channel, segment.into())
     }
 
-    /// The partition of a row about one member. A channel has too many for one partition.
+    /// Returns the partition of a per-member row. A channel has too many members for one partition,
+    /// so it is split into segments.
     #[must_use]
     pub fn of_member(conversation: ConversationId, user: &UserId) -> Self {
         if conversation.kind == ConversationKind::Channel {
@@ -235,13 +239,13 @@ impl Partition {
         Self::Conversation(conversation)
     }
 
-    /// The first number in the bucket of `n`.
+    /// Returns the first number in the bucket that contains `n`.
     #[must_use]
     pub fn first_of_bucket(n: u64) -> u64 {
         n.saturating_sub(1) / SEQS_PER_BUCKET * SEQS_PER_BUCKET + 1
     }
 
-    /// The last number in the bucket of `n`.
+    /// Returns the last number in the bucket that contains `n`.
     #[must_use]
     pub fn last_of_bucket(n: u64) -> u64 {
         let bucket = n.saturating_sub(1) / SEQS_PER_BUCKET;
@@ -256,34 +260,34 @@ impl Partition {
     }
 }
 
-/// The place of a row among those of its kind in a partition.
+/// Identifies and orders a row among the rows of its kind in a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ClusteringKey {
-    /// There is no other.
+    /// The only row of its kind.
     Only,
     Number(u64),
     User(UserId),
     Conversation(ConversationId),
     Send(ClientMsgId),
-    /// A number among those of another.
+    /// A number nested under another number.
     Pair(u64, u64),
-    /// A reaction to the message with this number.
+    /// A message's seq and an emoji.
     Reaction(u64, SmolStr),
-    /// As above, among those of one user.
+    /// A user's reaction: the user, the message's seq and the emoji.
     Reactor(UserId, u64, SmolStr),
-    /// A user in the message with this number.
+    /// A mentioned user and the message's seq.
     Mention(UserId, u64),
-    /// One of a user's devices, by its number.
+    /// A user and a device number.
     Device(UserId, u8),
-    /// A member of a channel, after the number of their segment.
+    /// A segment number and a channel member in that segment.
     InSegment(u8, UserId),
-    /// The key of a table's entry.
+    /// The key of a table entry.
     Name(SmolStr),
 }
 
 impl ClusteringKey {
-    /// The key of a row in [`Partition::of_member`]. Keys are unique and in order over all buckets,
-    /// so those of a channel begin with the segment.
+    /// Returns the key of a row in [`Partition::of_member`]. Keys must be unique and ordered across
+    /// all buckets, so in a channel they start with the segment.
     #[must_use]
     pub fn of_member(conversation: ConversationId, user: &UserId) -> Self {
         if conversation.kind == ConversationKind::Channel {
@@ -292,18 +296,19 @@ impl ClusteringKey {
         Self::User(user.clone())
     }
 
-    /// The start of the keys of one user: no other user's starts so.
+    /// Returns the key prefix of a user. It includes the length, so that no other user's keys start
+    /// with it.
     fn of_user(user: &UserId) -> Vec<u8> {
         let user = user.as_str().as_bytes();
         let len = u8::try_from(user.len()).expect("user ids are at most 128 bytes");
         [&[len], user].concat()
     }
 
-    /// Bytes that sort as the keys do.
+    /// Encodes the key so that the bytes sort in key order.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         match self {
-            // Not empty: not every server bears empty keys.
+            // Some database servers reject empty keys.
             Self::Only => vec![0],
             Self::Number(n) => n.to_be_bytes().to_vec(),
             Self::User(user) => user.as_str().as_bytes().to_vec(),
@@ -322,7 +327,7 @@ impl ClusteringKey {
     }
 }
 
-/// Names a row over the whole store.
+/// Uniquely identifies a row in the store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RowId {
     pub partition: Partition,
@@ -330,7 +335,7 @@ pub struct RowId {
     pub key: ClusteringKey,
 }
 
-/// A row as it is stored. Of two with one id the one with the higher stamp counts.
+/// A row in its stored form. If two rows have the same ID, the one with the higher stamp wins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StampedRow {
     pub id: RowId,
@@ -345,7 +350,7 @@ impl StampedRow {
         Self { id, stamp, value: row.value() }
     }
 
-    /// The content, if the row is of this type and this version can read it.
+    /// Decodes the row. Returns `None` if it has another type or this version cannot decode it.
     #[must_use]
     pub fn read<T: Projection>(&self) -> Option<T::Read> {
         (self.id.kind == T::KIND).then(|| T::read(&self.value)).flatten()
@@ -357,7 +362,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_number_of_a_kind_leads_back_to_it() {
+    fn kind_codes_round_trip() {
         for kind in Kind::ALL {
             assert_eq!(Kind::from_code(kind.code()), Some(kind));
         }
@@ -365,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bucket_ends_where_the_next_begins_and_keys_sort_as_numbers() {
+    fn buckets_are_contiguous_and_keys_sort_numerically() {
         for n in [1, 2047, 2048] {
             assert_eq!((Partition::first_of_bucket(n), Partition::last_of_bucket(n)), (1, 2048));
         }

@@ -4,12 +4,12 @@ use wire::{ConversationId, Epoch, Position};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// What holds for a group: one row for each setting that was ever changed.
+/// A group setting. There is one row for each setting that has ever been changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingRow {
     pub conversation: ConversationId,
     pub setting: Setting,
-    /// In which it was decided first: see
+    /// The epoch in which the change was originally decided. See
     /// [`SettingsChanged::recovered_from`](wire::change::SettingsChanged::recovered_from).
     pub epoch: Epoch,
     /// See [`HeadRow::at`](super::HeadRow::at).

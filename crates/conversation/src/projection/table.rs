@@ -4,10 +4,10 @@ use wire::{ConversationId, Position};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// An entry of a table, or its tombstone.
+/// A table entry or its tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntryRow {
-    /// A registry, or a user's own stream.
+    /// A registry or a user stream.
     pub conversation: ConversationId,
     pub stored: Stored,
     /// See [`HeadRow::at`](super::HeadRow::at).

@@ -14,7 +14,7 @@ use wire::{
 };
 
 use super::*;
-use crate::rebuild::{Gap, Rebuilt};
+use crate::rebuild::{FrameRebuilder, Gap};
 
 fn shard(n: u16) -> ShardId {
     ShardId { zone: ZoneId(1), home: RegionId(2), durability: Durability::Region, n }
@@ -57,7 +57,7 @@ fn frame(kind: ConversationKind, events: Vec<Event>) -> LogFrame {
     LogFrame { epoch: Epoch(4), slot: Slot(300), ts_ms: 1_002, changes, receipts: vec![] }
 }
 
-/// A frame for each event, by name.
+/// Returns a named frame for each kind of event.
 fn frames() -> Vec<(&'static str, LogFrame)> {
     let created = Created {
         tenant: TenantId::new("demo").unwrap(),
@@ -186,10 +186,10 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// `HEARTH_GOLDEN=write` writes the file anew. When a line changes, rows that are stored may no
-/// longer be understood.
+/// Set `HEARTH_GOLDEN=write` to regenerate the golden file. A changed line means that rows already
+/// stored may no longer be readable.
 #[test]
-fn the_bytes_of_rows_stay() {
+fn the_row_encoding_matches_the_golden_file() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/rows.hex");
     let mut now = String::new();
     let mut kinds: Vec<Kind> = Vec::new();
@@ -200,18 +200,18 @@ fn the_bytes_of_rows_stay() {
             writeln!(now, "{name} {:?} {key} {}", id.kind, hex(&value)).unwrap();
         }
     }
-    assert!(Kind::ALL.iter().all(|kind| kinds.contains(kind)), "every kind of row has its bytes");
+    assert!(Kind::ALL.iter().all(|kind| kinds.contains(kind)), "every kind of row is covered");
     if std::env::var("HEARTH_GOLDEN").as_deref() == Ok("write") {
         std::fs::write(path, &now).unwrap();
     }
     let golden = std::fs::read_to_string(path).unwrap();
     for (golden, now) in golden.lines().zip(now.lines()) {
-        assert_eq!(now, golden, "the bytes of a row have changed");
+        assert_eq!(now, golden, "the encoding of a row has changed");
     }
-    assert_eq!(now.lines().count(), golden.lines().count(), "rows came or went");
+    assert_eq!(now.lines().count(), golden.lines().count(), "rows were added or removed");
 }
 
-/// A change with fields that this version does not know.
+/// Appends fields that this version does not know to a change.
 fn longer(change: &Recorded) -> Recorded {
     let mut bytes = change.bytes().to_vec();
     bytes.extend_from_slice(b"later");
@@ -221,7 +221,7 @@ fn longer(change: &Recorded) -> Recorded {
 }
 
 #[test]
-fn fields_of_a_newer_node_stay_in_rows_and_in_frames_that_are_made_of_them() {
+fn unknown_fields_are_preserved_in_rows_and_rebuilt_frames() {
     for (name, mut frame) in frames() {
         frame.changes = frame.changes.iter().map(longer).collect();
         let frame = LogFrame::from_bytes(&frame.to_bytes()).unwrap();
@@ -233,14 +233,14 @@ fn fields_of_a_newer_node_stay_in_rows_and_in_frames_that_are_made_of_them() {
         assert_eq!(whole.len(), 1, "{name}");
         assert_eq!((whole[0].0, &*whole[0].1), (frame.at(), &**expected), "{name}");
         if name == "revised" {
-            // Its text stands in another row, so it is put together anew.
+            // The content is stored in another row, so this change is re-encoded.
             continue;
         }
         assert_eq!(whole, [(frame.at(), expected.clone())], "{name}");
 
         let starts = [(Epoch(4), Slot(0))].into_iter().collect();
         let gap = Gap { shard: shard(3), starts, from: Slot(300), until: Slot(301) };
-        let mut rebuilt = Rebuilt::new(expected.conversation);
+        let mut rebuilt = FrameRebuilder::new(expected.conversation);
         for (at, change) in whole {
             assert_eq!(rebuilt.take(&gap, at, change), None);
         }
@@ -249,14 +249,14 @@ fn fields_of_a_newer_node_stay_in_rows_and_in_frames_that_are_made_of_them() {
 }
 
 #[test]
-fn a_row_of_an_inbox_from_before_it_had_an_order_is_read() {
+fn an_inbox_row_without_joined_ms_can_be_decoded() {
     let row = frames()
         .into_iter()
         .flat_map(|(_, frame)| project(&frame))
         .find_map(|row| row.read::<InboxRow>())
         .unwrap();
     let older = Projection::value(&InboxRow { joined_ms: 0, ..row.clone() });
-    // The field is the last one, and the only one that an older version did not write.
+    // `joined_ms` is the last field, and the only one that older versions did not write.
     let older = &older[..older.len() - 1];
     let read = <InboxRow as Projection>::read(older);
     assert_eq!(read, Some(InboxRow { joined_ms: 0, ..row }));

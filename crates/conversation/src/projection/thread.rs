@@ -3,14 +3,14 @@ use wire::ConversationId;
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// The thread that a message started.
+/// A summary of the thread that a message started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ThreadRow {
     pub conversation: ConversationId,
-    /// The message.
+    /// The seq of the message that started the thread.
     pub root: u64,
     pub replies: u32,
-    /// The last of them.
+    /// The seq of the latest reply.
     pub last_seq: u64,
 }
 

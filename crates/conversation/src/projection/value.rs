@@ -1,7 +1,7 @@
-//! How the fields of a row become bytes: a record of [`wire::codec`].
+//! Encodes the fields of a row as a [`wire::codec`] record.
 //!
-//! A field that a later version adds stands at the end and is marked `#[serde(default)]`. Older
-//! versions ignore it, and newer ones read its default where an older one wrote the row.
+//! New fields must be appended at the end and marked `#[serde(default)]`. Older versions ignore
+//! them, and newer versions use the default when reading an older row.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ pub(super) fn encode<T: Serialize>(row: &T) -> Bytes {
     bytes.into()
 }
 
-/// None when the bytes are no such row.
+/// Decodes a row. Returns `None` if the bytes are not a valid `T`.
 pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
     codec::read(bytes).ok()
 }
@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_was_cut_inside_a_text_is_no_row() {
+    fn a_row_truncated_inside_a_string_fails_to_decode() {
         assert_eq!(decode::<Old>(b""), None);
         assert_eq!(decode::<Old>(&[1, 3, b't']), None);
     }

@@ -1,8 +1,9 @@
-//! When those who watch a conversation are told of receipts.
+//! Rate-limits the receipts sent to a conversation's watchers.
 //!
-//! Each receipt goes to each member, so in a large conversation there could be more of them than
-//! messages. A conversation has a budget for each interval. Within it they are told at once; later
-//! ones wait, of each user the highest, and those who wait longest are told first.
+//! Every receipt goes to every member, so in a large conversation receipts could outnumber
+//! messages. Each conversation therefore has a budget per interval. Receipts within the budget are
+//! sent immediately. Later ones are queued, keeping only the highest per user, and the users who
+//! have waited longest are sent first.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -10,29 +11,32 @@ use wire::limits::GROUP_MEMBERS;
 use wire::signal::{Signal, SignalDelivery};
 use wire::{ConversationId, UserId};
 
-/// Events to sessions for each conversation and interval: receipts times those who are told.
+/// Budget of events per conversation and interval, counted as receipts times recipients.
 const EVENTS_PER_INTERVAL: usize = 1_000;
-/// Receipts of one conversation that wait: all that a group can have. More are not told.
+/// Maximum number of queued receipts per conversation, which is enough for a full group. Further
+/// receipts are not announced.
 const WAITING_MAX: usize = 2 * GROUP_MEMBERS;
 
-/// See the module. Its driver calls [`Announcer::next_interval`] as long as it is in use.
+/// The rate limiter for receipt announcements. The driver calls [`Announcer::next_interval`]
+/// periodically while it is in use.
 #[derive(Debug, Default)]
 pub struct Announcer {
     conversations: HashMap<ConversationId, Budget>,
 }
 
-/// Of one conversation.
+/// The budget and queued receipts of one conversation.
 #[derive(Debug, Default)]
 struct Budget {
-    /// Events of this interval.
+    /// Number of events sent in the current interval.
     spent: usize,
-    /// By user, and whether they have read it.
+    /// Queued receipts with their audience size, keyed by user and by whether they are read
+    /// receipts.
     waiting: BTreeMap<(UserId, bool), (SignalDelivery, usize)>,
     order: VecDeque<(UserId, bool)>,
 }
 
 impl Announcer {
-    /// Takes a receipt that so many users are to hear of. Returns it when it is told now.
+    /// Submits a receipt for `audience` recipients. Returns it if it should be sent immediately.
     pub fn announce(
         &mut self,
         signalled: SignalDelivery,
@@ -54,27 +58,29 @@ impl Announcer {
         None
     }
 
-    /// Whether there is anything to do at the end of the interval.
+    /// Returns whether there is work to do at the end of the interval.
     #[must_use]
     pub fn is_in_use(&self) -> bool {
         !self.conversations.is_empty()
     }
 
-    /// Begins an interval. Returns what is told now.
+    /// Starts a new interval. Returns the queued receipts to send now.
     pub fn next_interval(&mut self) -> Vec<SignalDelivery> {
-        let mut told = Vec::new();
+        let mut announcements = Vec::new();
         self.conversations.retain(|_, budget| {
             budget.spent = 0;
             while budget.spent < EVENTS_PER_INTERVAL
                 && let Some(first) = budget.order.pop_front()
             {
-                let (signalled, audience) =
-                    budget.waiting.remove(&first).expect("what is in order waits");
+                let (signalled, audience) = budget
+                    .waiting
+                    .remove(&first)
+                    .expect("every key in `order` is also in `waiting`");
                 budget.spent += audience;
-                told.push(signalled);
+                announcements.push(signalled);
             }
             budget.spent > 0
         });
-        told
+        announcements
     }
 }

@@ -27,7 +27,7 @@ fn delivered(name: &str, on: &str, seq: u64) -> Receipt {
 }
 
 #[test]
-fn of_each_cursor_the_highest_leaves_once_it_is_released() {
+fn only_the_highest_receipt_per_cursor_is_released() {
     let mut waiting = Uncommitted::default();
     for receipt in [
         read(1, "ann", 5),
@@ -47,7 +47,7 @@ fn of_each_cursor_the_highest_leaves_once_it_is_released() {
 }
 
 #[test]
-fn a_frame_takes_few_receipts_and_those_of_a_conversation_that_leaves() {
+fn a_frame_takes_a_limited_batch_plus_all_receipts_of_a_departing_conversation() {
     let mut waiting = Uncommitted::default();
     for n in 0..200 {
         waiting.add(read(1, &format!("u{n}"), 1));
@@ -60,11 +60,14 @@ fn a_frame_takes_few_receipts_and_those_of_a_conversation_that_leaves() {
     assert_eq!(taken.len(), 65);
     assert_eq!(taken.last(), Some(&read(2, "ann", 1)));
     assert_eq!(waiting.take(&[conversation(1)]).len(), 72);
-    assert!(!waiting.is_leaving() && !waiting.is_empty(), "that of the third still gathers");
+    assert!(
+        !waiting.is_leaving() && !waiting.is_empty(),
+        "the third conversation's receipt is not released yet"
+    );
 }
 
 #[test]
-fn what_waits_is_bounded_and_cursors_that_wait_still_rise() {
+fn pending_receipts_are_bounded_and_pending_cursors_still_advance() {
     let mut waiting = Uncommitted::default();
     let taken = (0..20_000).filter(|n| waiting.add(read(1, &format!("u{n}"), 1))).count();
     assert_eq!(taken, 8_192);
@@ -84,7 +87,7 @@ fn seq(signalled: &SignalDelivery) -> u64 {
 }
 
 #[test]
-fn two_people_hear_of_each_other_at_once_and_a_hundred_in_turns() {
+fn receipts_are_announced_immediately_for_two_users_and_in_batches_for_a_hundred() {
     let mut announcer = Announcer::default();
     for n in 1..100 {
         assert!(announcer.announce(told("ann", n), 2).is_some());
@@ -97,7 +100,11 @@ fn two_people_hear_of_each_other_at_once_and_a_hundred_in_turns() {
     assert_eq!(at_once, 10);
     announcer.announce(told("u10", 2), 100);
     let next = announcer.next_interval();
-    assert_eq!((next.len(), seq(&next[0])), (10, 2), "who waits longest, with their last receipt");
+    assert_eq!(
+        (next.len(), seq(&next[0])),
+        (10, 2),
+        "the longest-waiting user comes first, with their latest receipt"
+    );
     let mut rest = 0;
     while announcer.is_in_use() {
         rest += announcer.next_interval().len();
@@ -106,7 +113,7 @@ fn two_people_hear_of_each_other_at_once_and_a_hundred_in_turns() {
 }
 
 #[test]
-fn a_member_is_as_far_as_their_highest_cursors_and_hides_what_they_read_from_others() {
+fn members_show_their_highest_cursors_and_private_reads_are_hidden_from_others() {
     let receipts = || {
         vec![
             read(1, "ann", 4),

@@ -1,4 +1,4 @@
-//! Receipts on their way into the log.
+//! Buffers receipts until they are written to the log.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,13 +7,14 @@ use wire::{ConversationId, ConversationKind, UserId};
 
 use super::device_number;
 
-/// So many of a shard wait at most. More are refused; their devices say more later.
+/// Maximum number of pending receipts per shard. Further receipts are rejected; a later receipt
+/// from the same device supersedes them.
 const WAITING_MAX: usize = 8_192;
-/// So many go with one frame. They delay no message.
+/// Maximum number of receipts per frame, so that receipts do not delay messages.
 const PER_FRAME: usize = 64;
 
-/// Of each user, and of each device, the highest of a conversation. They gather until
-/// [`Uncommitted::release`], and leave with the frames after that.
+/// The highest pending receipt of each user and each device in each conversation. Receipts
+/// accumulate until [`Uncommitted::release`], and are written with the frames that follow.
 #[derive(Debug, Default)]
 pub struct Uncommitted {
     gathering: BTreeMap<(ConversationId, UserId, Option<u8>), Receipt>,
@@ -21,11 +22,12 @@ pub struct Uncommitted {
 }
 
 impl Uncommitted {
-    /// Takes a receipt. Returns false when there is no room for it.
+    /// Adds a receipt. Returns `false` if the buffer is full.
     pub fn add(&mut self, receipt: Receipt) -> bool {
         let device = (!receipt.read).then(|| device_number(receipt.device.as_ref()));
         let key = (receipt.conversation, receipt.user.clone(), device);
-        // The readers of channels leave half of the room to everybody else.
+        // Channel receipts may use only half of the buffer, leaving the rest for other
+        // conversations.
         let is_channel = receipt.conversation.kind == ConversationKind::Channel;
         let room = if is_channel { WAITING_MAX / 2 } else { WAITING_MAX };
         let has_room = self.gathering.len() + self.leaving.len() < room;
@@ -43,20 +45,20 @@ impl Uncommitted {
         self.gathering.is_empty() && self.leaving.is_empty()
     }
 
-    /// Whether some wait for the next frame, whatever else it holds.
+    /// Returns whether any released receipts are waiting for the next frame.
     #[must_use]
     pub fn is_leaving(&self) -> bool {
         !self.leaving.is_empty()
     }
 
-    /// All that has gathered leaves with the next frames. Returns how many frames it takes.
+    /// Releases all accumulated receipts for writing. Returns the number of frames needed.
     pub fn release(&mut self) -> usize {
         self.leaving.extend(std::mem::take(&mut self.gathering).into_values());
         self.leaving.len().div_ceil(PER_FRAME)
     }
 
-    /// Those that go with the next frame. All of a conversation that leaves the shard go with it, so
-    /// that its next owner finds them.
+    /// Removes and returns the receipts for the next frame. This includes all receipts of the
+    /// conversations in `moved_out`, so that their next owner can load them.
     pub fn take(&mut self, moved_out: &[ConversationId]) -> Vec<Receipt> {
         let count = self.leaving.len().min(PER_FRAME);
         let mut taken: Vec<Receipt> = self.leaving.drain(..count).collect();

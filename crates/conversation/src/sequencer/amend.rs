@@ -6,8 +6,8 @@
 //! | delete | yes | yes | |
 //! | react | yes | yes | yes |
 //!
-//! A deleted message stays deleted: whatever comes later is refused. A tenant may say how long its
-//! users edit a message.
+//! Deletion is final: any later amendment is rejected. A tenant may limit how long its users can
+//! edit a message.
 
 use smol_str::SmolStr;
 use wire::change::{Event, Reacted, Revised, Role};
@@ -18,22 +18,22 @@ use wire::{ClientMsgId, ConversationKind, ErrorCode, UserId};
 
 use super::targets::{LoadedMessage, Sent, Target};
 use super::{Conversation, Decision, Outcome, check_draft, not_found};
-use crate::dedupe::{Seen, fingerprint_of_amendment};
+use crate::dedupe::{DedupeEntry, fingerprint_of_amendment};
 use crate::moving::DecisionContext;
 use crate::redact::without_content;
 use crate::roles;
 
-/// A message that a decision depends on, and the user whose reactions to it matter.
+/// A message that must be loaded for a decision, and the user whose reactions to it are needed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Needed {
+pub struct RequiredMessage {
     pub seq: u64,
     pub user: Option<UserId>,
 }
 
-/// Checks what can be said without the conversation.
+/// Runs the checks that do not depend on the conversation's state.
 ///
 /// # Errors
-/// `bad_request`, `too_large` or `unknown_type`, naming the field.
+/// Returns `bad_request`, `too_large` or `unknown_type`, with the field name in the message.
 pub fn check_amendment(amendment: &Amendment) -> Result<(), Refusal> {
     match amendment {
         Amendment::Edit(draft) => check_draft(draft),
@@ -53,17 +53,17 @@ pub fn check_amendment(amendment: &Amendment) -> Result<(), Refusal> {
 }
 
 impl Conversation {
-    /// The message that must be at hand before this command is decided, if it is not:
-    /// [`Conversation::load_message`].
+    /// Returns the message that must be loaded with [`Conversation::load_message`] before this
+    /// command can be decided, or `None` if nothing is missing.
     #[must_use]
-    pub fn needs_message(&self, actor: &Actor, command: &Command) -> Option<Needed> {
+    pub fn needs_message(&self, actor: &Actor, command: &Command) -> Option<RequiredMessage> {
         let command = match command {
             Command::User(command) => command,
             Command::Mesh(MeshCommand::Post(draft)) => {
-                return self.lacks_message(draft.thread?, None);
+                return self.missing_message(draft.thread?, None);
             }
             Command::Mesh(MeshCommand::Remove { seq, .. }) => {
-                return self.lacks_message(*seq, None);
+                return self.missing_message(*seq, None);
             }
             Command::Mesh(_) | Command::Unknown(_) => return None,
         };
@@ -88,30 +88,40 @@ impl Conversation {
             | UserCommand::Configure { .. } => return None,
         };
         self.members.get(&actor.user)?;
-        self.lacks_message(seq, user)
+        self.missing_message(seq, user)
     }
 
-    pub(super) fn lacks_message(&self, seq: u64, user: Option<&UserId>) -> Option<Needed> {
+    pub(super) fn missing_message(
+        &self,
+        seq: u64,
+        user: Option<&UserId>,
+    ) -> Option<RequiredMessage> {
         let is_known =
             self.targets.get(seq).is_some_and(|target| user.is_none_or(|user| target.knows(user)));
         let exists = (1..=self.head_seq).contains(&seq);
-        (exists && !is_known).then(|| Needed { seq, user: user.cloned() })
+        (exists && !is_known).then(|| RequiredMessage { seq, user: user.cloned() })
     }
 
-    /// Names the messages at hand, as of now. A read that begins now is
-    /// [loaded](Conversation::load_message) with it.
+    /// Returns the current generation of the message cache. Call this before starting a read, and
+    /// pass the value to [`Conversation::load_message`].
     #[must_use]
     pub fn messages_generation(&self) -> u64 {
         self.targets.generation()
     }
 
-    /// Takes what the projections say of a message. When the read began, all changes of the
-    /// message that are not in memory were projected.
-    pub fn load_message(&mut self, generation: u64, needed: &Needed, loaded: LoadedMessage) {
+    /// Caches a message read from the projections. When the read started, all changes to the
+    /// message that were not in memory must have been projected.
+    pub fn load_message(
+        &mut self,
+        generation: u64,
+        needed: &RequiredMessage,
+        loaded: LoadedMessage,
+    ) {
         self.targets.load(generation, needed.seq, needed.user.as_ref(), loaded);
     }
 
-    /// Everything up to this `ver` is projected: messages over the bound of memory may go.
+    /// Evicts cached messages if the cache exceeds its limit, given that everything up to
+    /// `projected_ver` is projected.
     pub fn forget_messages(&mut self, projected_ver: u64) {
         self.targets.forget(projected_ver);
     }
@@ -122,7 +132,7 @@ impl Conversation {
         (actor, role): (&Actor, Option<Role>),
         (client_msg_id, seq): (ClientMsgId, u64),
         amendment: Amendment,
-        seen: Option<&Seen>,
+        seen: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         self.facts_for(&actor.tenant)?;
         if self.id.kind == ConversationKind::User {
@@ -134,13 +144,13 @@ impl Conversation {
             return Ok(Decision::Already(Outcome::Ack(ack)));
         }
         let role = role.ok_or_else(roles::not_a_member)?;
-        if !takes_back(&amendment) {
+        if !is_retraction(&amendment) {
             self.check_not_blocked(&actor.user)?;
         }
         if !(1..=self.head_seq).contains(&seq) {
             return Err(no_message());
         }
-        let target = self.targets.get(seq).ok_or_else(not_at_hand)?;
+        let target = self.targets.get(seq).ok_or_else(message_not_loaded)?;
         let sent = target
             .sent
             .as_ref()
@@ -150,7 +160,7 @@ impl Conversation {
         let ts_ms = self.ts_ms(moment);
         let event = match amendment {
             Amendment::Edit(_) if !is_author => {
-                let message = "only its author edits a message";
+                let message = "only the author can edit a message";
                 return Err(Refusal::new(ErrorCode::Forbidden, message));
             }
             Amendment::Edit(_)
@@ -162,11 +172,11 @@ impl Conversation {
                 return Err(Refusal::new(ErrorCode::Forbidden, message));
             }
             Amendment::Edit(_) if self.may_post(role).is_err() => {
-                let message = "only admins and owners post here, and edit what they have posted";
+                let message = "only admins and owners can post or edit their messages here";
                 return Err(Refusal::new(ErrorCode::Forbidden, message));
             }
             Amendment::Delete if !is_author && role < Role::Admin => {
-                let message = "only its author, admins and owners delete a message";
+                let message = "only the author, admins and owners can delete a message";
                 return Err(Refusal::new(ErrorCode::Forbidden, message));
             }
             Amendment::Edit(draft) => {
@@ -185,14 +195,15 @@ impl Conversation {
         Ok(self.commit(moment, event))
     }
 
-    /// What an earlier request under this name became, if it was the same one.
+    /// Returns the acknowledgement of an earlier identical request with this `client_msg_id`, if
+    /// any. Fails if the id was used for a different request.
     pub(super) fn already(
         &self,
         moment: DecisionContext<'_>,
         actor: &Actor,
         client_msg_id: &ClientMsgId,
         fingerprint: u64,
-        seen: Option<&Seen>,
+        seen: Option<&DedupeEntry>,
     ) -> Result<Option<Ack>, Refusal> {
         let seen = self.dedupe.find(&actor.user, client_msg_id).or(seen);
         let Some(seen) = seen.filter(|seen| seen.counts(moment.now_ms)) else { return Ok(None) };
@@ -200,14 +211,14 @@ impl Conversation {
             let message = "this client_msg_id was used for another message";
             return Err(Refusal::new(ErrorCode::ClientMsgIdReused, message));
         }
-        let Seen { seq, epoch, ts_ms, ver, .. } = *seen;
+        let DedupeEntry { seq, epoch, ts_ms, ver, .. } = *seen;
         Ok(Some(Ack { seq, epoch, ts_ms, duplicate: true, ver }))
     }
 
-    /// The number of the next reply in a thread.
+    /// Returns the number of the next reply in a thread.
     pub(super) fn next_reply(&self, thread: Option<u64>) -> Result<Option<u32>, Refusal> {
         let Some(root) = thread else { return Ok(None) };
-        let target = self.targets.get(root).ok_or_else(not_at_hand)?;
+        let target = self.targets.get(root).ok_or_else(message_not_loaded)?;
         let sent = target.sent.as_ref().ok_or_else(no_message)?;
         if sent.message.draft.thread.is_some() {
             let message = "thread: this message is itself a reply in a thread";
@@ -216,13 +227,13 @@ impl Conversation {
         Ok(Some(target.replies.saturating_add(1)))
     }
 
-    /// The edit or deletion that was stranded, on the message as it is now (R7). None when that is
-    /// deleted, or nowhere.
+    /// Reapplies a stranded edit or deletion to the current state of the message (R7). Returns
+    /// `None` if the message is deleted or does not exist.
     pub(super) fn recover_revised(
         &self,
         moment: DecisionContext<'_>,
         stranded: &Revised,
-        seen: Option<&Seen>,
+        seen: Option<&DedupeEntry>,
         first_seq: u64,
     ) -> Option<Event> {
         let Revised { message, client_msg_id, fingerprint, .. } = stranded;
@@ -235,18 +246,18 @@ impl Conversation {
         Some(self.without_pins(revise(self.ts_ms(moment), target.sent.as_ref()?, by, draft)))
     }
 
-    /// A deleted message is pinned no longer.
+    /// Builds the event for a revision, unpinning the message if it is deleted.
     fn without_pins(&self, revised: Revised) -> Event {
         let is_deleted = revised.message.is_deleted();
         let pins = self.pins_after_deletion(revised.message.seq).filter(|_| is_deleted);
         Event::Revised(Revised { pins, ..revised })
     }
 
-    /// As [`Conversation::recover_revised`].
+    /// Like [`Conversation::recover_revised`], but for a stranded reaction.
     pub(super) fn recover_reacted(
         &self,
         stranded: &Reacted,
-        seen: Option<&Seen>,
+        seen: Option<&DedupeEntry>,
         first_seq: u64,
     ) -> Option<Event> {
         let Reacted { seq, by, emoji, active, client_msg_id, fingerprint, .. } = stranded;
@@ -262,7 +273,7 @@ impl Conversation {
         &self,
         by: &UserId,
         client_msg_id: &ClientMsgId,
-        seen: Option<&Seen>,
+        seen: Option<&DedupeEntry>,
         seq: impl Fn(&Self) -> Option<u64>,
     ) -> Option<&Target> {
         if self.dedupe.find(by, client_msg_id).or(seen).is_some() {
@@ -272,8 +283,8 @@ impl Conversation {
         target.sent.as_ref().is_some_and(|sent| !sent.message.is_deleted()).then_some(target)
     }
 
-    /// The number that a message has now, if it had this one on a fork that was lost. Messages
-    /// from `first_seq` on were recovered before the changes of them, under new numbers.
+    /// Returns the current seq of a message that had `seq` on the lost branch of a fork. Messages
+    /// from `first_seq` on were recovered under new seqs before their amendments.
     pub(super) fn seq_now(
         &self,
         seq: u64,
@@ -288,22 +299,22 @@ impl Conversation {
     }
 }
 
-/// Whether nothing of it is new to others.
-fn takes_back(amendment: &Amendment) -> bool {
+/// Returns whether the amendment only removes content and shows nothing new to others.
+fn is_retraction(amendment: &Amendment) -> bool {
     match amendment {
         Amendment::Delete | Amendment::React { active: false, .. } => true,
         Amendment::Edit(_) | Amendment::React { active: true, .. } => false,
     }
 }
 
-/// Who asks for a change, under which name, and what a retry of it looks like.
-type By<'a> = (&'a UserId, ClientMsgId, u64);
+/// The user who requests an amendment, and the request's `client_msg_id` and fingerprint.
+type Requester<'a> = (&'a UserId, ClientMsgId, u64);
 
-/// The message with another content, or with none.
+/// Builds the revision that replaces a message's content, or deletes it if `content` is `None`.
 fn revise(
     ts_ms: u64,
     sent: &Sent,
-    (by, client_msg_id, request): By<'_>,
+    (by, client_msg_id, request): Requester<'_>,
     content: Option<Draft>,
 ) -> Revised {
     let before = &sent.message;
@@ -329,17 +340,17 @@ fn revise(
     }
 }
 
-/// None when the user reacts so already, or does not.
+/// Builds the event that adds or removes a user's reaction.
 fn react(
     target: &Target,
     sent: &Sent,
-    (by, client_msg_id, fingerprint): By<'_>,
+    (by, client_msg_id, fingerprint): Requester<'_>,
     emoji: SmolStr,
     active: bool,
 ) -> Result<Reacted, Refusal> {
-    // One that changes no count is committed too. Else nothing remembers it, and its retry could undo
-    // a later one.
-    let was_active = target.reacts(by, &emoji).ok_or_else(not_at_hand)?;
+    // A reaction that changes no count is committed too. Otherwise it would have no dedupe entry,
+    // and its retry could undo a later reaction.
+    let was_active = target.reacts(by, &emoji).ok_or_else(message_not_loaded)?;
     let count = target.reactions.get(&emoji).copied().unwrap_or(0);
     if active && count == 0 && target.reactions.len() >= REACTION_KINDS {
         let message = format!("a message has at most {REACTION_KINDS} kinds of reactions");
@@ -362,7 +373,8 @@ pub(super) fn no_message() -> Refusal {
     Refusal::new(ErrorCode::NotFound, "no such message, or it was deleted")
 }
 
-/// The driver loads what [`Conversation::needs_message`] names, so nobody sees this.
-pub(super) fn not_at_hand() -> Refusal {
+/// Returns the error for a message that is not cached. Clients should never see it, because the
+/// driver first loads the message returned by [`Conversation::needs_message`].
+pub(super) fn message_not_loaded() -> Refusal {
     Refusal::new(ErrorCode::HomeUnavailable, "the message is being read; try again")
 }

@@ -1,4 +1,4 @@
-//! What a command becomes. Nothing is changed here.
+//! Decides the result of a command without modifying the conversation.
 
 use std::collections::BTreeSet;
 
@@ -11,20 +11,20 @@ use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, ErrorCode, User
 
 use super::settings::check_name;
 use super::{Conversation, Decision, Member, Outcome, check_draft, not_found};
-use crate::dedupe::{Preload, Seen, fingerprint};
+use crate::dedupe::{DedupeEntry, Preload, fingerprint};
 use crate::moving::DecisionContext;
 use crate::roles::{self, MembershipRequest};
 
 impl Conversation {
-    /// Whether [`Conversation::decide`] needs what the store remembers of this request.
+    /// Returns whether [`Conversation::decide`] needs this request's dedupe entry from the store.
     #[must_use]
     pub fn needs_dedupe_lookup(&self, actor: &Actor, command: &Command) -> bool {
         let Some(client_msg_id) = command.client_msg_id() else { return false };
-        self.facts_for(&actor.tenant).is_ok() && self.is_in_doubt(&actor.user, client_msg_id)
+        self.facts_for(&actor.tenant).is_ok() && self.needs_store_lookup(&actor.user, client_msg_id)
     }
 
-    /// See [`Dedupe::wants_preload`](crate::dedupe::Dedupe::wants_preload). Only members get a place
-    /// in memory.
+    /// See [`Dedupe::wants_preload`](crate::dedupe::Dedupe::wants_preload). Only members are
+    /// preloaded.
     #[must_use]
     pub fn wants_preload(&self, sender: &UserId) -> Option<Preload> {
         self.dedupe.wants_preload(sender).filter(|_| self.members.contains_key(sender))
@@ -35,22 +35,24 @@ impl Conversation {
         self.dedupe.preload(asked, sent);
     }
 
-    /// Whether only the store knows what was asked under this name, if anything was.
-    pub(super) fn is_in_doubt(&self, user: &UserId, client_msg_id: &ClientMsgId) -> bool {
+    /// Returns whether the dedupe cache cannot determine if this id was used before.
+    pub(super) fn needs_store_lookup(&self, user: &UserId, client_msg_id: &ClientMsgId) -> bool {
         !self.dedupe.is_surely_new(user, client_msg_id)
             && self.dedupe.find(user, client_msg_id).is_none()
     }
 
-    /// What the command of `actor` becomes. `seen` is what the store remembers of this (sender,
-    /// `client_msg_id`). The caller gives it when [`Conversation::needs_dedupe_lookup`], and only
-    /// if the place it names counts ([`Conversation::counts`]).
+    /// Decides a command from `actor`.
+    ///
+    /// `seen` is the store's dedupe entry for this (sender, `client_msg_id`). The caller passes it
+    /// if [`Conversation::needs_dedupe_lookup`] is true and the entry's position is valid
+    /// ([`Conversation::counts`]).
     #[must_use]
     pub fn decide(
         &self,
         moment: DecisionContext<'_>,
         actor: &Actor,
         command: impl Into<Command>,
-        seen: Option<&Seen>,
+        seen: Option<&DedupeEntry>,
     ) -> Decision {
         let command = command.into();
         let arrives = matches!(command, Command::Mesh(MeshCommand::AcceptTransfer { .. }));
@@ -62,7 +64,7 @@ impl Conversation {
             Command::Mesh(command) => self.decide_for_mesh(moment, actor, command, seen),
             Command::Unknown(_) => Err(Refusal::new(
                 ErrorCode::UnknownType,
-                "this node does not know commands of this kind",
+                "this node does not support this kind of command",
             )),
         };
         decided.unwrap_or_else(Decision::Refuse)
@@ -73,7 +75,7 @@ impl Conversation {
         moment: DecisionContext<'_>,
         actor: &Actor,
         command: UserCommand,
-        seen: Option<&Seen>,
+        seen: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         match command {
             UserCommand::Send(draft) => {
@@ -116,7 +118,7 @@ impl Conversation {
         moment: DecisionContext<'_>,
         actor: &Actor,
         command: MeshCommand,
-        seen: Option<&Seen>,
+        seen: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         match command {
             MeshCommand::NoteJoined { conversation, name, joined_seq, at_ver } => {
@@ -137,7 +139,7 @@ impl Conversation {
                 self.decide_listed(moment, actor, (letter, display_name), since)
             }
             MeshCommand::Write(write) => self.decide_write(moment, actor, write),
-            // An admin made the hook, so it posts where admins do.
+            // A hook is created by an admin, so it may post wherever admins may.
             MeshCommand::Post(draft) => {
                 let role = actor.user.is_hook().then_some(Role::Admin);
                 self.decide_send(moment, (actor, role), draft, seen)
@@ -147,17 +149,17 @@ impl Conversation {
                 self.decide_amend(moment, by, (client_msg_id, seq), Amendment::Delete, seen)
             }
             MeshCommand::Move { to } => self.decide_move(moment, to),
-            MeshCommand::AcceptTransfer { n, .. } => Ok(self.decide_take_in(n)),
+            MeshCommand::AcceptTransfer { n, .. } => Ok(self.decide_accept_transfer(n)),
         }
     }
 
-    /// The epoch that clients see with a change decided now. It never falls.
+    /// Returns the client-visible epoch for a change decided now. It never decreases.
     pub(super) fn visible_epoch(&self, moment: DecisionContext<'_>) -> Epoch {
         self.location.visible(moment.epoch).max(self.last_epoch)
     }
 
-    /// Gives an event its place, `ahead` changes after the next one. Neither the epoch nor the time
-    /// ever falls.
+    /// Wraps an event in a change that comes `ahead` changes after the next `ver`. The epoch and
+    /// timestamp never decrease.
     pub(super) fn number(&self, moment: DecisionContext<'_>, ahead: u64, event: Event) -> Change {
         Change {
             conversation: self.id,
@@ -168,7 +170,7 @@ impl Conversation {
         }
     }
 
-    /// The time of a change decided now. It never falls.
+    /// Returns the timestamp for a change decided now. It never decreases.
     pub(super) fn ts_ms(&self, moment: DecisionContext<'_>) -> u64 {
         moment.now_ms.max(self.last_ts_ms)
     }
@@ -181,25 +183,25 @@ impl Conversation {
         self.members.get(&actor.user).map(|member| member.role)
     }
 
-    /// The actor acts in this role. None: they are no member.
+    /// Decides a send by an actor with the given role, which is `None` for a non-member.
     fn decide_send(
         &self,
         moment: DecisionContext<'_>,
         (actor, role): (&Actor, Option<Role>),
         draft: Draft,
-        seen: Option<&Seen>,
+        seen: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         self.facts_for(&actor.tenant)?;
         if self.id.kind == ConversationKind::User {
             self.readable_by(&actor.tenant, &actor.user)?;
             return Err(Refusal::new(
                 ErrorCode::BadRequest,
-                "a user's own stream takes no messages",
+                "messages cannot be sent to a user stream",
             ));
         }
         check_draft(&draft)?;
-        // Before the membership check: a sender who was removed in between still learns what became
-        // of their message.
+        // Deduplicate before checking membership, so that a sender who has since been removed still
+        // gets the result of their send.
         let already =
             self.already(moment, actor, &draft.client_msg_id, fingerprint(&draft), seen)?;
         if let Some(ack) = already {
@@ -243,7 +245,7 @@ impl Conversation {
             return Err(Refusal::new(ErrorCode::BadRequest, "not the id of a group"));
         }
         if let Some(facts) = &self.facts {
-            // The id was drawn for one creation, so the same id again is a retry of it.
+            // The id was generated for a single creation, so a request with the same id is a retry.
             if facts.tenant == actor.tenant
                 && facts.by == actor.user
                 && self.members.contains_key(&actor.user)
@@ -283,7 +285,7 @@ impl Conversation {
         if with == actor.user {
             return Err(Refusal::new(
                 ErrorCode::BadRequest,
-                "a direct conversation is with someone else",
+                "a direct conversation must be with another user",
             ));
         }
         let named = ConversationId::direct_key(&actor.tenant, &actor.user, &with);
@@ -349,22 +351,26 @@ impl Conversation {
         &self,
         moment: DecisionContext<'_>,
         actor: &Actor,
-        told: &[Activity],
+        reported: &[Activity],
     ) -> Result<Decision, Refusal> {
         self.check_own_stream(actor)?;
-        if told.len() > ACTIVITIES_PER_NOTE {
+        if reported.len() > ACTIVITIES_PER_NOTE {
             return Err(Refusal::new(ErrorCode::TooLarge, "too many conversations in one note"));
         }
-        let news = self.news_of(told).map(|event| self.commit(moment, event));
-        Ok(news.unwrap_or(Decision::Already(Outcome::Noted)))
+        let committed_note = self.new_activity(reported).map(|event| self.commit(moment, event));
+        Ok(committed_note.unwrap_or(Decision::Already(Outcome::Noted)))
     }
 
-    /// What is news to this stream; none if nothing is.
-    pub(super) fn news_of(&self, told: &[Activity]) -> Option<Event> {
-        let is_news = |told: &&Activity| {
-            self.inbox.get(&told.conversation).is_some_and(|join| join.is_news(told))
+    /// Returns an event with the activities that are new to this stream, or `None` if there are
+    /// none.
+    pub(super) fn new_activity(&self, reported: &[Activity]) -> Option<Event> {
+        let is_new_activity = |reported: &&Activity| {
+            self.inbox
+                .get(&reported.conversation)
+                .is_some_and(|join| join.is_new_activity(reported))
         };
-        let conversations: Vec<Activity> = told.iter().filter(is_news).cloned().collect();
+        let conversations: Vec<Activity> =
+            reported.iter().filter(is_new_activity).cloned().collect();
         (!conversations.is_empty()).then_some(Event::Active(Active { conversations }))
     }
 
@@ -399,7 +405,7 @@ impl Conversation {
     }
 }
 
-/// The first change of a user's own stream.
+/// Returns the event that creates a user's own stream.
 pub(super) fn founded_by(actor: &Actor) -> Event {
     Event::Created(Created {
         tenant: actor.tenant.clone(),

@@ -1,25 +1,25 @@
-//! What a draft may be, as far as it can be said without the conversation.
+//! Validation of drafts that does not depend on the conversation's state.
 
 use wire::ErrorCode;
 use wire::command::{Draft, Refusal};
 use wire::limits::{BODY_BYTES, MENTIONS, META_BYTES};
 use wire::message::{Attachment, Body};
 
-/// Checks sizes and counts. An edge may call it before it bothers a home region; the sequencer
-/// calls it in any case.
+/// Checks a draft's sizes and counts. An edge may call this to avoid a round trip to the home
+/// region. The sequencer always calls it.
 ///
 /// # Errors
-/// `bad_request`, `too_large` or `unknown_type`, naming the field.
+/// Returns `bad_request`, `too_large` or `unknown_type`, with the field name in the message.
 pub fn check_draft(draft: &Draft) -> Result<(), Refusal> {
     let bad = |message: &str| Err(Refusal::new(ErrorCode::BadRequest, message));
     let too_large = |message: String| Err(Refusal::new(ErrorCode::TooLarge, message));
     let body_len = match &draft.body {
         Body::Text(text) => text.len(),
         Body::Opaque(opaque) => opaque.content.len(),
-        // It would have no fingerprint to compare a retry with.
-        Body::Sealed(_) => return bad("body: only a stored body is sealed"),
+        // A sealed body has no fingerprint that a retry could be compared with.
+        Body::Sealed(_) => return bad("body: only stored bodies can be sealed"),
         Body::Unknown(_) => {
-            let message = "body: this node does not know bodies of this kind";
+            let message = "body: this node does not support this kind of body";
             return Err(Refusal::new(ErrorCode::UnknownType, message));
         }
     };

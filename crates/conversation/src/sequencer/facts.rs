@@ -1,4 +1,4 @@
-//! What a conversation is right now, for those who hold it.
+//! Read-only accessors for a conversation's current state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ impl Conversation {
         self.id
     }
 
-    /// What it was created as; none when nothing is there.
+    /// Returns the creation attributes, or `None` if the conversation does not exist.
     #[must_use]
     pub fn facts(&self) -> Option<&Facts> {
         self.facts.as_ref()
@@ -28,7 +28,7 @@ impl Conversation {
         &self.members
     }
 
-    /// Whether members hear of each other's typing and reading.
+    /// Returns whether members receive each other's typing indicators and receipts.
     #[must_use]
     pub fn shares_signals(&self) -> bool {
         self.id.kind != ConversationKind::Channel
@@ -36,43 +36,44 @@ impl Conversation {
             && !self.has_block()
     }
 
-    /// Number of its last message; 0 before the first.
+    /// Returns the seq of the last message, or 0 if there is none.
     #[must_use]
     pub fn head_seq(&self) -> u64 {
         self.head_seq
     }
 
-    /// Number of its last change; 0 when nothing is there.
+    /// Returns the `ver` of the last change, or 0 if there is none.
     #[must_use]
     pub fn head_ver(&self) -> u64 {
         self.head_ver
     }
 
-    /// Epoch of its last change.
+    /// Returns the epoch of the last change.
     #[must_use]
     pub fn last_epoch(&self) -> Epoch {
         self.last_epoch
     }
 
-    /// When its last change was ordered, milliseconds since 1970.
+    /// Returns the timestamp of the last change, in milliseconds since the Unix epoch.
     #[must_use]
     pub fn last_ts_ms(&self) -> u64 {
         self.last_ts_ms
     }
 
-    /// For a user stream: the user's conversations.
+    /// Returns the user's conversations, for a user stream.
     #[must_use]
     pub fn inbox(&self) -> &Arc<Inbox> {
         &self.inbox
     }
 
-    /// Who is found by which name.
+    /// Returns the user index, for a directory conversation.
     #[must_use]
     pub fn directory(&self) -> &PeopleIndex {
         &self.directory
     }
 
-    /// For a user stream: its user. In a direct conversation: who is kept apart.
+    /// Returns the user's profile, settings and blocks for a user stream, or the blocks for a
+    /// direct conversation.
     #[must_use]
     pub fn person(&self) -> &Person {
         &self.person

@@ -1,8 +1,9 @@
-//! What a conversation takes in memory, so that an owner can bound its cache by bytes.
+//! Estimates a conversation's memory use, so that a shard owner can limit its cache by bytes.
 
 use super::Conversation;
 
-/// Upper estimates of one entry, with its share of the tree or table around it, bytes.
+/// Upper estimates of the size of one entry in bytes, including its share of the containing tree or
+/// table.
 const MEMBER_BYTES: usize = 192;
 const JOIN_BYTES: usize = 384;
 const TENURE_BYTES: usize = 512;
@@ -11,7 +12,7 @@ const CONFIGURED_BYTES: usize = 96;
 const LISTED_BYTES: usize = 512;
 
 impl Conversation {
-    /// An upper estimate, bytes. Costs no more than a few additions.
+    /// Returns an upper estimate of the memory used, in bytes. This is cheap to compute.
     #[must_use]
     pub fn estimated_bytes(&self) -> usize {
         size_of::<Self>()

@@ -1,10 +1,11 @@
 //! Invite links to a group.
 //!
-//! The group itself counts who has joined by a link, so the count is as exact as its members. It
-//! knows the [key](wire::ids::InviteCode::key) of a code and not the code. To those who have no good
-//! code it says the same as of a group that is not there.
+//! The group's own state counts the uses of a link, so the count is always consistent with the
+//! membership. The group stores only the [key](wire::ids::InviteCode::key) of a code, never the
+//! code itself. A request with an invalid code gets the same response as one for a group that does
+//! not exist.
 //!
-//! A link is worth nothing once it is revoked, or whoever made it is out of the group.
+//! A link becomes invalid when it is revoked or when its creator is no longer in the group.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +19,10 @@ use crate::moving::DecisionContext;
 use crate::projection::InviteRow;
 use crate::roles;
 
-/// So many of the [`INVITES`] are kept for admins and owners.
+/// Number of the [`INVITES`] slots that are reserved for admins and owners.
 const RESERVED: usize = 10;
 
-/// By number. Those that are over stay until their number is needed.
+/// A group's invites by number. Invalid invites are kept until their number is reused.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Invites(BTreeMap<u16, Invite>);
 
@@ -38,10 +39,11 @@ impl Invites {
         self.0.values().find(|invite| invite.key == *key)
     }
 
-    /// A number that was never given, or else that of the one which is over for the longest time.
+    /// Returns an unused number, or else the number of the invalid invite with the earliest expiry
+    /// time.
     fn free_number(&self, now_ms: u64) -> Option<u16> {
         let never = (0..INVITES as u16).find(|number| !self.0.contains_key(number));
-        let over = || self.0.values().filter(|invite| !is_good(invite, now_ms));
+        let over = || self.0.values().filter(|invite| !is_valid(invite, now_ms));
         let longest = || over().min_by_key(|invite| invite.expires_at_ms).map(|it| it.number);
         never.or_else(longest)
     }
@@ -55,7 +57,7 @@ fn is_used_up(invite: &Invite) -> bool {
     invite.max_uses.is_some_and(|most| invite.uses >= most)
 }
 
-fn is_good(invite: &Invite, now_ms: u64) -> bool {
+fn is_valid(invite: &Invite, now_ms: u64) -> bool {
     !invite.revoked && !is_used_up(invite) && now_ms < invite.expires_at_ms
 }
 
@@ -86,25 +88,26 @@ impl Conversation {
     ) -> Result<Decision, Refusal> {
         let is_admin = self.role_in_group(actor)? >= Role::Admin;
         if !is_admin && self.settings.join_policy() != JoinPolicy::Link {
-            return Err(forbidden("only admins and owners make invite links to this group"));
+            return Err(forbidden("only admins and owners can create invite links to this group"));
         }
         if let Some(Invite { expires_at_ms, .. }) = self.invites.find(&key) {
             return Ok(Decision::Already(Outcome::Invited { expires_at_ms: *expires_at_ms }));
         }
         if max_uses == Some(0) || !(1..=INVITE_MS_MAX).contains(&ttl_ms) {
-            let message = "max_uses is at least 1, ttl_s at least 1 and at most a year";
+            let message = "max_uses must be at least 1, and ttl_s between 1 and one year";
             return Err(Refusal::new(ErrorCode::BadRequest, message));
         }
         let now_ms = self.ts_ms(moment);
-        let own = |invite: &&Invite| invite.by == actor.user && is_good(invite, now_ms);
+        let own = |invite: &&Invite| invite.by == actor.user && is_valid(invite, now_ms);
         if !is_admin && self.invites.0.values().filter(own).count() >= INVITES_PER_MEMBER {
-            let message = format!("you have {INVITES_PER_MEMBER} good invite links to this group");
+            let message =
+                format!("you already have {INVITES_PER_MEMBER} active invite links to this group");
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
-        let good = self.invites.0.values().filter(|invite| is_good(invite, now_ms)).count();
+        let good = self.invites.0.values().filter(|invite| is_valid(invite, now_ms)).count();
         let has_room = is_admin || good < INVITES - RESERVED;
         let number = self.invites.free_number(now_ms).filter(|_| has_room).ok_or_else(|| {
-            let message = format!("this group has {good} good invite links: revoke some");
+            let message = format!("this group has {good} active invite links: revoke some");
             Refusal::new(ErrorCode::QuotaExceeded, message)
         })?;
         let (by, expires_at_ms) = (actor.user.clone(), now_ms + ttl_ms);
@@ -121,15 +124,16 @@ impl Conversation {
         self.commit(moment, Event::InvitesChanged(InvitesChanged { by: by.clone(), invites }))
     }
 
-    /// Commits a change of members. The invites of those who go are revoked first, or they would be
-    /// good again when their makers return.
+    /// Commits a membership change. Invites created by the removed users are revoked first, or they
+    /// would become valid again if those users rejoined.
     pub(super) fn commit_members(
         &self,
         moment: DecisionContext<'_>,
         changed: MembersChanged,
     ) -> Decision {
         let ends = |invite: &&Invite| {
-            is_good(invite, self.ts_ms(moment)) && changed.removed.binary_search(&invite.by).is_ok()
+            is_valid(invite, self.ts_ms(moment))
+                && changed.removed.binary_search(&invite.by).is_ok()
         };
         let invites: Vec<Invite> = self.invites.0.values().filter(ends).map(revoked).collect();
         let first = (!invites.is_empty())
@@ -138,7 +142,8 @@ impl Conversation {
         Decision::Commit(events.map(|(ahead, event)| self.number(moment, ahead, event)).collect())
     }
 
-    /// The invite of a code that is worth, or was worth, something to users of this tenant.
+    /// Looks up an invite by key for a user of the group's tenant. The invite may be expired or
+    /// used up, but not revoked, and its creator must still be a member.
     fn invite(&self, actor: &Actor, key: &InviteKey) -> Result<&Invite, Refusal> {
         self.facts_for(&actor.tenant).map_err(|_| no_invite())?;
         let invite = self.invites.find(key).filter(|invite| !invite.revoked);
@@ -152,15 +157,15 @@ impl Conversation {
         key: &InviteKey,
     ) -> Result<Decision, Refusal> {
         let invite = self.invite(actor, key)?;
-        // Also a retry of the use that was the last.
+        // This also covers a retry of the invite's last permitted use.
         if self.members.contains_key(&actor.user) {
             return Ok(Decision::Already(Outcome::View { created: false }));
         }
         if is_used_up(invite) {
-            let message = "as many have joined by this invite as may";
+            let message = "this invite has reached its maximum number of uses";
             return Err(Refusal::new(ErrorCode::InviteUsedUp, message));
         }
-        if !is_good(invite, self.ts_ms(moment)) {
+        if !is_valid(invite, self.ts_ms(moment)) {
             return Err(Refusal::new(ErrorCode::InviteExpired, "this invite has expired"));
         }
         roles::check_size(self.id.kind, self.members.len() + 1)?;
@@ -194,7 +199,7 @@ impl Conversation {
             Some(key) => {
                 let invite = self.invites.find(key).ok_or_else(no_invite)?;
                 if !is_admin && invite.by != actor.user {
-                    let message = "only admins, owners and whoever made an invite link revoke it";
+                    let message = "only admins, owners and its creator can revoke an invite link";
                     return Err(forbidden(message));
                 }
                 vec![invite]
@@ -202,7 +207,7 @@ impl Conversation {
             None => {
                 self.role_in_group(actor)?;
                 if !is_admin {
-                    return Err(forbidden("only admins and owners revoke all invite links"));
+                    return Err(forbidden("only admins and owners can revoke all invite links"));
                 }
                 self.invites.0.values().collect()
             }
@@ -215,15 +220,16 @@ impl Conversation {
         Ok(self.invites_changed(moment, &actor.user, revoked))
     }
 
-    /// Whoever joined by an invite in a region that was lost is in again, and counted, unless the
-    /// invite is revoked since (R7).
+    /// Re-adds a user who joined by invite in a lost region and counts the use, unless the invite
+    /// has since been revoked (R7).
     pub(super) fn recover_joined(&self, user: &UserId, invite: &Invite) -> Option<MembersChanged> {
         let known = self.invites.find(&invite.key).filter(|known| !known.revoked)?;
         let has_room = roles::check_size(self.id.kind, self.members.len() + 1).is_ok();
         (has_room && !self.members.contains_key(user)).then(|| self.joined_by(user, known))
     }
 
-    /// Stranded invites that are not here yet, and stranded revocations of those that are (R7).
+    /// Recovers stranded invites that are unknown here, and stranded revocations of known invites
+    /// (R7).
     pub(super) fn recover_invites(
         &self,
         moment: DecisionContext<'_>,

@@ -1,4 +1,4 @@
-//! What a store says of a conversation.
+//! The rows of a conversation as loaded from a store.
 
 use std::collections::BTreeMap;
 
@@ -14,41 +14,42 @@ use crate::projection::{
 };
 use crate::shard::Starts;
 
-/// What a store holds of one conversation whose committed frames are all projected. Read any
-/// earlier, the rows may be of different ages, and a later replay would not mend them.
+/// The stored rows of one conversation, read after all of its committed frames were projected. Rows
+/// read any earlier may be mutually inconsistent, and a later replay would not repair that.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LoadedConversation {
-    /// None when nothing is there.
+    /// `None` if the conversation does not exist.
     pub facts: Option<FactsRow>,
     pub head: Option<HeadRow>,
     pub last_message: Option<LastMessageRow>,
-    /// Members, perhaps with some who have left. Those of a channel come as [`LoadedSegment`]s.
+    /// Members, possibly including former ones. A channel's members are loaded as
+    /// [`LoadedSegment`]s instead.
     pub members: Vec<MemberRow>,
     pub roles: Vec<RoleRow>,
-    /// For a user stream: its inbox, conversations that were left included.
+    /// The inbox of a user stream, including conversations that the user has left.
     pub inbox: Vec<InboxRow>,
-    /// For a user stream: which of its conversations were active.
+    /// The activity of a user stream's conversations.
     pub activity: Vec<ActivityRow>,
-    /// The shard it is in; none when it never moved.
+    /// The conversation's shard, or `None` if it has never moved.
     pub placement: Option<HomeRow>,
-    /// What holds for it, as far as it was ever changed.
+    /// The settings that have ever been changed.
     pub settings: Vec<SettingRow>,
     pub pins: Option<PinsRow>,
     pub invites: Vec<InviteRow>,
-    /// For a user stream: what its user says of themself.
+    /// The profile of a user stream's user.
     pub profile: Option<ProfileRow>,
-    /// For a user stream, and for a direct conversation.
+    /// The blocks of a user stream or direct conversation.
     pub blocks: Vec<BlockRow>,
-    /// For a user stream: what its user wants of their conversations.
+    /// The per-conversation settings of a user stream's user.
     pub configured: Vec<ConfiguredRow>,
-    /// For a directory: the people in it.
+    /// The users listed in a directory conversation.
     pub listed: Vec<ListedRow>,
-    /// For a registry, and for a user stream.
+    /// The table entries of a registry or user stream.
     pub entries: Vec<EntryRow>,
 }
 
 impl LoadedConversation {
-    /// What its members call it, as far as it was ever renamed.
+    /// Returns the conversation's current name if it has ever been renamed.
     #[must_use]
     pub fn new_name(&self) -> Option<&SmolStr> {
         self.settings.iter().find_map(|row| match &row.setting {
@@ -57,7 +58,7 @@ impl LoadedConversation {
         })
     }
 
-    /// The shard it is in, as far as these rows are right.
+    /// Returns the conversation's location, assuming that these rows are valid.
     #[must_use]
     pub fn location(&self, id: ConversationId) -> Location {
         self.placement
@@ -65,10 +66,12 @@ impl LoadedConversation {
             .map_or_else(|| Location::born_in(id.shard), |row| row.location.clone())
     }
 
-    /// Whether all of these rows count. If not, rows of changes that were lost with a region have
-    /// taken the place of those that count, or nobody remembers: [replay](Conversation::replay) the
-    /// changes. Only for single-region durability. `starts` are those of the
-    /// [judge](Location::judge)'s shard.
+    /// Returns whether all of these rows are valid. Applies only to single-region durability.
+    /// `starts` belongs to the shard returned by [`Location::judge`].
+    ///
+    /// If this returns `false`, rows from changes that were lost with a region have overwritten
+    /// valid rows, or some rows are too old to validate. The caller must then
+    /// [replay](Conversation::replay) the changes.
     #[must_use]
     pub fn counts(&self, id: ConversationId, starts: &Starts) -> bool {
         let location = self.location(id);
@@ -98,7 +101,7 @@ impl LoadedConversation {
 /// The members of a channel in one [segment](crate::channel::segment_of).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LoadedSegment {
-    /// Perhaps with some who have left.
+    /// Members, possibly including former ones.
     pub members: Vec<MemberRow>,
     pub roles: Vec<RoleRow>,
 }
@@ -111,7 +114,7 @@ impl LoadedSegment {
         all_count(members.chain(self.roles.iter().map(|row| row.at)), location, starts)
     }
 
-    /// Those who are members now.
+    /// Returns the current members.
     pub(super) fn present(self) -> impl Iterator<Item = (UserId, Member)> {
         let raised = self.roles.into_iter().filter(|row| row.role != Role::Member);
         let role_of: BTreeMap<UserId, Role> = raised.map(|row| (row.user, row.role)).collect();
@@ -123,7 +126,8 @@ impl LoadedSegment {
 }
 
 fn all_count(rows: impl Iterator<Item = Position>, location: &Location, starts: &Starts) -> bool {
-    // Rows of old versions do not say, and are from before regions could be lost.
-    let mut said = rows.filter(|at| *at != Position::default());
-    said.all(|at| location.row_counts(at, starts) == Some(true))
+    // Rows written by old versions have no position. They predate region failover, so they are
+    // valid.
+    let mut positions = rows.filter(|at| *at != Position::default());
+    positions.all(|at| location.row_counts(at, starts) == Some(true))
 }

@@ -1,4 +1,4 @@
-//! What a user changes in their own stream about themself: profile, settings, blocks.
+//! Commands that change a user's profile, settings and blocks in their own stream.
 
 use smol_str::SmolStr;
 use wire::change::{Blocked, Configured, Event, Listed, ProfileChanged, StreamPosition};
@@ -16,10 +16,10 @@ use crate::moving::DecisionContext;
 use crate::people::{Block, Person};
 use crate::projection::{BlockRow, ProfileRow};
 
-/// Checks what can be said without the profile.
+/// Runs the checks that do not depend on the current profile.
 ///
 /// # Errors
-/// `bad_request` or `too_large`, naming the field.
+/// Returns `bad_request` or `too_large`, with the field name in the message.
 fn check_profile(change: &ProfileChange) -> Result<(), Refusal> {
     let texts = [
         ("display_name", &change.display_name, DISPLAY_NAME_BYTES),
@@ -31,7 +31,7 @@ fn check_profile(change: &ProfileChange) -> Result<(), Refusal> {
     change.avatar_media_id.as_ref().map_or(Ok(()), |id| check_media_id(id))
 }
 
-/// From the projections.
+/// Builds a [`Person`] from its projected rows.
 pub(super) fn load(profile: Option<ProfileRow>, blocks: Vec<BlockRow>) -> Person {
     let profile = profile.map(|row| (row.profile, row.settings, row.since));
     let blocks = blocks.into_iter();
@@ -40,21 +40,25 @@ pub(super) fn load(profile: Option<ProfileRow>, blocks: Vec<BlockRow>) -> Person
 }
 
 impl Conversation {
-    /// Whether this user of a direct conversation was blocked by the other one.
+    /// Returns whether this is a direct conversation in which `user` is blocked by the other
+    /// member.
     pub(super) fn is_blocked(&self, user: &UserId) -> bool {
         self.id.kind == ConversationKind::Direct && self.person.blocks(user)
     }
 
-    /// Whether one of the two in a direct conversation has blocked the other.
+    /// Returns whether this is a direct conversation in which either member has blocked the other.
     pub(super) fn has_block(&self) -> bool {
         self.id.kind == ConversationKind::Direct
             && self.members.keys().any(|user| self.is_blocked(user))
     }
 
-    /// Refuses a user whom the other one of a direct conversation has blocked.
+    /// Rejects a user who is blocked by the other member of a direct conversation.
     pub(super) fn check_not_blocked(&self, user: &UserId) -> Result<(), Refusal> {
         if self.is_blocked(user) {
-            return Err(Refusal::new(ErrorCode::Blocked, "the other user takes nothing from you"));
+            return Err(Refusal::new(
+                ErrorCode::Blocked,
+                "the other user does not accept messages from you",
+            ));
         }
         Ok(())
     }
@@ -66,7 +70,7 @@ impl Conversation {
         self.readable_by(&actor.tenant, &actor.user)
     }
 
-    /// Commits an entry of a user's own stream, and founds the stream if it is the first.
+    /// Commits an event to a user's own stream, creating the stream first if it does not exist.
     pub(super) fn commit_own(
         &self,
         moment: DecisionContext<'_>,
@@ -92,7 +96,7 @@ impl Conversation {
         self.check_own_stream(actor)?;
         check_profile(change)?;
         let (profile, settings) = change.on(self.person.profile(), self.person.settings());
-        // Who says anything for the first time is listed from then on.
+        // The first profile change is always committed, because it lists the user in the directory.
         let is_first = self.person.since() == StreamPosition::default();
         if !is_first && (&profile, &settings) == (self.person.profile(), self.person.settings()) {
             return Ok(Decision::Already(Outcome::Person));
@@ -104,7 +108,8 @@ impl Conversation {
         }))
     }
 
-    /// In the own stream of `actor`, or in the direct conversation that is told of it.
+    /// Decides a block or unblock, either in the stream of `actor` or in the direct conversation
+    /// that receives a note about it.
     pub(super) fn decide_block(
         &self,
         moment: DecisionContext<'_>,
@@ -114,7 +119,7 @@ impl Conversation {
     ) -> Result<Decision, Refusal> {
         let by = actor.user.clone();
         if user == by {
-            return Err(Refusal::new(ErrorCode::BadRequest, "nobody blocks themself"));
+            return Err(Refusal::new(ErrorCode::BadRequest, "you cannot block yourself"));
         }
         let known = self.person.block_of(&user);
         let known_since = known.map(|block| block.since);
@@ -135,14 +140,14 @@ impl Conversation {
             return Ok(Decision::Already(Outcome::Blocked(known_since)));
         }
         if known.is_none() && self.person.blocks_known() >= BLOCKS {
-            let message = format!("you have blocked {BLOCKS} users, and that is the limit");
+            let message = format!("you have reached the limit of {BLOCKS} blocked users");
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
         Ok(self
             .commit_own(moment, actor, |since| Event::Blocked(Blocked { by, user, active, since })))
     }
 
-    /// In the directory under this letter.
+    /// Decides a note that lists a user in the directory for `letter`.
     pub(super) fn decide_listed(
         &self,
         moment: DecisionContext<'_>,
@@ -160,7 +165,7 @@ impl Conversation {
             return Ok(Decision::Already(Outcome::Noted));
         }
         if known.is_none() && self.directory.len() >= PEOPLE_PER_LETTER {
-            let message = "the directory has as many people under this letter as it takes";
+            let message = "the directory for this letter is full";
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
         let user = actor.user.clone();
@@ -186,7 +191,9 @@ impl Conversation {
             return Ok(Decision::Already(Outcome::Configured(conversation)));
         }
         if settings.pinned && !before.pinned && self.inbox.pinned_count() >= PINNED_CONVERSATIONS {
-            let message = format!("you have pinned {PINNED_CONVERSATIONS}, and that is the limit");
+            let message = format!(
+                "you have reached the limit of {PINNED_CONVERSATIONS} pinned conversations"
+            );
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
         Ok(self.commit_own(moment, actor, |since| {

@@ -1,13 +1,13 @@
 //! Pinned messages.
 //!
-//! Whoever may post may pin. A deleted message is pinned no longer.
+//! Any member who may post may also pin. Deleting a message unpins it.
 
 use wire::change::{Event, Pinned};
 use wire::command::{Actor, Refusal};
 use wire::limits::PINS;
 use wire::{ConversationKind, ErrorCode, UserId};
 
-use super::amend::{no_message, not_at_hand};
+use super::amend::{message_not_loaded, no_message};
 use super::targets::Sent;
 use super::{Conversation, Decision, Outcome, not_found};
 use crate::moving::DecisionContext;
@@ -34,7 +34,7 @@ impl Conversation {
         if self.pins.contains(&seq) == pinned {
             return Ok(Decision::Already(Outcome::View { created: false }));
         }
-        let sent = self.targets.get(seq).ok_or_else(not_at_hand)?.sent.as_ref();
+        let sent = self.targets.get(seq).ok_or_else(message_not_loaded)?.sent.as_ref();
         let sent = sent.filter(|sent| !sent.message.is_deleted()).ok_or_else(no_message)?;
         if pinned && self.pins.len() >= PINS {
             let message = format!("a conversation has at most {PINS} pinned messages");
@@ -43,7 +43,7 @@ impl Conversation {
         Ok(self.commit(moment, Event::Pinned(self.pin(sent, &actor.user, pinned))))
     }
 
-    /// The stranded change again, if it still changes anything (R7).
+    /// Recovers a stranded pin or unpin if it still has an effect (R7).
     pub(super) fn recover_pinned(&self, stranded: &Pinned, first_seq: u64) -> Option<Pinned> {
         let Pinned { seq, by, pinned, author, sent_as, .. } = stranded;
         let seq = self.seq_now(*seq, author, sent_as, first_seq)?;
@@ -70,7 +70,7 @@ impl Conversation {
         self.pins.iter().copied().filter(|pin| *pin != seq).collect()
     }
 
-    /// The pins that are left when this message is deleted; none if it is not pinned.
+    /// Returns the pins that remain after message `seq` is deleted, or `None` if it is not pinned.
     pub(super) fn pins_after_deletion(&self, seq: u64) -> Option<Vec<u64>> {
         self.pins.contains(&seq).then(|| self.without_pin(seq))
     }

@@ -1,4 +1,4 @@
-//! What members say of their reading.
+//! Handles the read and delivery receipts reported by members.
 
 use wire::ConversationKind;
 use wire::command::Actor;
@@ -6,55 +6,57 @@ use wire::receipt::Receipt;
 use wire::signal::{Signal, SignalDelivery};
 
 use super::Conversation;
-use crate::receipts::{News, Said};
+use crate::receipts::{ReceiptUpdate, ReportedReceipt};
 
 impl Conversation {
-    /// Takes what a member says of the messages up to `committed_seq`; a higher seq counts as that.
-    /// None: it is no news, or not theirs to say.
+    /// Records a member's receipt, capping its seq at `committed_seq`. Returns `None` if no cursor
+    /// advances or the actor may not send this receipt.
     pub fn receive_receipt(
         &mut self,
         actor: &Actor,
-        said: Said,
+        reported: ReportedReceipt,
         committed_seq: u64,
-    ) -> Option<News> {
+    ) -> Option<ReceiptUpdate> {
         let conversation = self.id();
-        // In a channel, and under a block, only what the reader's own badge needs is kept.
+        // In a channel or a blocked direct conversation, keep only what the reader's own unread
+        // badge needs.
         let keeps_delivered = conversation.kind != ConversationKind::Channel && !self.has_block();
         let may = conversation.kind != ConversationKind::User
-            && (said.read || keeps_delivered)
+            && (reported.read || keeps_delivered)
             && self.readable_by(&actor.tenant, &actor.user).is_ok();
-        let said = Said {
-            seq: said.seq.min(committed_seq),
-            private: said.private || !keeps_delivered,
-            ..said
+        let reported = ReportedReceipt {
+            seq: reported.seq.min(committed_seq),
+            private: reported.private || !keeps_delivered,
+            ..reported
         };
-        if !may || said.seq == 0 {
+        if !may || reported.seq == 0 {
             return None;
         }
         let (user, device) = (&actor.user, actor.device.as_ref());
-        let [read, of_device, delivered] = self.receipts.raise(user, device, said);
+        let [read, of_device, delivered] = self.receipts.raise(user, device, reported);
         let receipt = |read: bool| Receipt {
             conversation,
             user: user.clone(),
             read,
             device: actor.device.clone().filter(|_| !read),
-            seq: said.seq,
-            private: read && said.private,
+            seq: reported.seq,
+            private: read && reported.private,
         };
         let receipts: Vec<Receipt> = [(read, true), (of_device && keeps_delivered, false)]
             .into_iter()
-            .filter(|(is_news, _)| *is_news)
+            .filter(|(is_change, _)| *is_change)
             .map(|(_, read)| receipt(read))
             .collect();
         if receipts.is_empty() {
             return None;
         }
         let members = self.members().len();
-        let private = !self.shares_signals() || (said.read && said.private);
-        // Whoever has read it has got it: that is not said twice.
-        let signal = (read || delivered).then(|| Signal::Receipt { read, seq: said.seq, private });
+        let private = !self.shares_signals() || (reported.read && reported.private);
+        // Reading implies delivery, so a single signal covers both.
+        let signal =
+            (read || delivered).then(|| Signal::Receipt { read, seq: reported.seq, private });
         let signalled =
             signal.map(|signal| SignalDelivery { conversation, user: user.clone(), signal });
-        Some(News { receipts, signalled, audience: if private { 1 } else { members } })
+        Some(ReceiptUpdate { receipts, signalled, audience: if private { 1 } else { members } })
     }
 }

@@ -1,26 +1,31 @@
-//! A change that was committed in a region which was then lost, offered again (R7).
+//! Recovers stranded changes: changes that were committed in a region that was then lost (R7).
 
 use wire::UserId;
 use wire::change::{Change, Event, MembersChanged, Message, Pinned, Reacted, Revised, Role};
 
 use wire::command::Draft;
 
-use super::{Conversation, Member, Needed};
-use crate::dedupe::Seen;
+use super::{Conversation, Member, RequiredMessage};
+use crate::dedupe::DedupeEntry;
 use crate::moving::DecisionContext;
 use crate::roles::{self, MembershipRequest};
 
 impl Conversation {
-    /// Whether [`Conversation::recover`] needs what the store remembers of this send.
+    /// Returns whether [`Conversation::recover`] needs this change's dedupe entry from the store.
     #[must_use]
     pub fn needs_dedupe_lookup_to_recover(&self, stranded: &Change) -> bool {
         let request = stranded.event.request();
-        request.is_some_and(|(user, client_msg_id)| self.is_in_doubt(user, client_msg_id))
+        request.is_some_and(|(user, client_msg_id)| self.needs_store_lookup(user, client_msg_id))
     }
 
-    /// The message that must be at hand before [`Conversation::recover`], if it is not.
+    /// Returns the message that must be loaded before [`Conversation::recover`], or `None` if
+    /// nothing is missing.
     #[must_use]
-    pub fn needs_message_to_recover(&self, stranded: &Change, first_seq: u64) -> Option<Needed> {
+    pub fn needs_message_to_recover(
+        &self,
+        stranded: &Change,
+        first_seq: u64,
+    ) -> Option<RequiredMessage> {
         let (seq, user) = match &stranded.event {
             Event::Revised(Revised { message, .. }) => {
                 let sent_as = &message.draft.client_msg_id;
@@ -52,22 +57,23 @@ impl Conversation {
             | Event::Stored(_)
             | Event::Unknown(_) => return None,
         };
-        self.lacks_message(seq, user)
+        self.missing_message(seq, user)
     }
 
-    /// The change that brings this one back now. None when it is here already, or when changes
-    /// after the fork leave no place for it. A message gets a new `seq` and is marked as recovered;
-    /// its sender may have left since, for it was acknowledged.
+    /// Returns a new change that reapplies a stranded one. Returns `None` if the change is already
+    /// present, or if changes after the fork make it inapplicable. A message gets a new `seq` and
+    /// is marked as recovered. It is recovered even if its sender has since left, because it was
+    /// acknowledged.
     ///
-    /// `seen` is as for [`Conversation::decide`]. `first_seq` is that of the first message of this
-    /// conversation that was stranded with it. From there on the old numbers name other messages
-    /// now, so references to them are dropped.
+    /// `seen` is the same as for [`Conversation::decide`]. `first_seq` is the seq of this
+    /// conversation's first stranded message. Seqs from there on now refer to different messages,
+    /// so references to them are dropped.
     #[must_use]
     pub fn recover(
         &self,
         moment: DecisionContext<'_>,
         stranded: &Change,
-        seen: Option<&Seen>,
+        seen: Option<&DedupeEntry>,
         first_seq: u64,
     ) -> Option<Change> {
         let event = match &stranded.event {
@@ -97,8 +103,8 @@ impl Conversation {
             Event::InvitesChanged(changed) => {
                 Event::InvitesChanged(self.recover_invites(moment, changed)?)
             }
-            Event::Active(active) => self.news_of(&active.conversations)?,
-            // What the user has said later counts.
+            Event::Active(active) => self.new_activity(&active.conversations)?,
+            // A later change by the user takes precedence.
             Event::ProfileChanged(changed) => {
                 let known = self.person.since();
                 (known < changed.since).then(|| stranded.event.clone())?
@@ -117,9 +123,9 @@ impl Conversation {
             }
             Event::Stored(stored) => (self.table.since(&stored.key) < Some(stored.since))
                 .then(|| stranded.event.clone())?,
-            // It moved on the fork that was lost: here it is where it was.
+            // The move happened on the lost branch. On this branch the conversation has not moved.
             Event::MovedOut(_) | Event::MovedIn(_) => return None,
-            // Of a newer node: only that node knows what it would mean here.
+            // Only a newer node knows how to recover this event.
             Event::Unknown(_) => return None,
         };
         Some(self.number(moment, 0, event))
@@ -128,7 +134,7 @@ impl Conversation {
     fn recover_message(
         &self,
         stranded: &Message,
-        seen: Option<&Seen>,
+        seen: Option<&DedupeEntry>,
         first_seq: u64,
     ) -> Option<Message> {
         let here =
@@ -155,8 +161,8 @@ impl Conversation {
         })
     }
 
-    /// The same membership request again, reduced to what the requester may still do and what still
-    /// changes anything.
+    /// Reapplies a stranded membership change, provided that the requester is still authorized, and
+    /// reduces it to the part that still has an effect.
     fn recover_members(&self, stranded: &MembersChanged) -> Option<MembersChanged> {
         if let Some(invite) = &stranded.invite {
             return self.recover_joined(&stranded.by, invite);
@@ -174,7 +180,7 @@ impl Conversation {
             self.head_seq,
         );
         match changed {
-            // Whoever has left stays away, whoever else has gone since.
+            // A user who left must stay out, even if other members have left since.
             Err(_) if stranded.removed == [stranded.by.clone()] => {
                 let standing = |member: &Member| (member.role, member.joined_seq);
                 roles::leave(self.id.kind, &self.members, standing, &stranded.by, self.head_seq)

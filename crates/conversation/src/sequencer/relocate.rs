@@ -1,4 +1,4 @@
-//! Leaving one shard and arriving in another (M1-M4).
+//! Commands that move a conversation out of one shard and into another (M1-M4).
 
 use wire::change::{Event, Home, MovedIn};
 use wire::command::Refusal;
@@ -8,7 +8,7 @@ use super::{Conversation, Decision, Outcome, not_found};
 use crate::moving::{DecisionContext, Offer};
 
 impl Conversation {
-    /// Only asked where it is.
+    /// Decides a move. Called only in the shard that serves the conversation.
     pub(super) fn decide_move(
         &self,
         moment: DecisionContext<'_>,
@@ -18,10 +18,7 @@ impl Conversation {
             return Err(not_found());
         }
         if self.id.kind == ConversationKind::User {
-            return Err(Refusal::new(
-                ErrorCode::BadRequest,
-                "a user's own stream stays where it was born",
-            ));
+            return Err(Refusal::new(ErrorCode::BadRequest, "a user stream cannot be moved"));
         }
         if to == moment.shard {
             return Ok(Decision::Already(Outcome::Moving(self.location.placement)));
@@ -30,28 +27,30 @@ impl Conversation {
         Ok(self.commit(moment, Event::MovedOut(out)))
     }
 
-    /// Only what memory says was done is certain.
-    pub(super) fn decide_take_in(&self, n: u64) -> Decision {
-        if self.has_taken_in(n) {
+    /// Decides a transfer offer. The in-memory state is conclusive only if it shows that the
+    /// transfer was already accepted.
+    pub(super) fn decide_accept_transfer(&self, n: u64) -> Decision {
+        if self.has_accepted_transfer(n) {
             Decision::Already(Outcome::TransferAccepted)
         } else {
             Decision::NeedsReload
         }
     }
 
-    /// Accepts the transfer of a conversation that was just [`Conversation::load`]ed. The load must
-    /// have begun after the offer came.
+    /// Accepts the transfer of a conversation that was just loaded with [`Conversation::load`]. The
+    /// load must have started after the offer arrived.
     #[must_use]
     pub fn admit(&self, moment: DecisionContext<'_>, offer: Offer) -> Decision {
-        if self.has_taken_in(offer.n) {
+        if self.has_accepted_transfer(offer.n) {
             return Decision::Already(Outcome::TransferAccepted);
         }
         let expected = Home { generation: offer.n, shard: moment.shard };
         if self.location.placement != expected || self.head_ver != offer.ver {
-            // The offer came too early, or from a log that was cut. A valid offer comes again.
+            // The offer arrived too early, or came from a log that was truncated by a fork. A valid
+            // offer will be resent.
             return Decision::Refuse(Refusal::new(
                 ErrorCode::HomeUnavailable,
-                "its last change cannot be read here yet",
+                "the conversation's last change is not readable here yet",
             ));
         }
         let moved = MovedIn {
@@ -61,13 +60,14 @@ impl Conversation {
             tenures: self.location.tenures.clone(),
         };
         let mut change = self.number(moment, 0, Event::MovedIn(moved));
-        // Later than everything that the other owner's clock ordered.
+        // Keep the timestamp later than every timestamp assigned by the previous owner.
         change.ts_ms = change.ts_ms.max(self.last_ts_ms + 1);
         Decision::Commit(vec![change])
     }
 
-    /// A move with a higher number happened after the conversation was here.
-    fn has_taken_in(&self, n: u64) -> bool {
+    /// Returns whether move `n` has been accepted. A higher generation implies that the
+    /// conversation arrived here before it moved again.
+    fn has_accepted_transfer(&self, n: u64) -> bool {
         let Home { generation: known, .. } = self.location.placement;
         known > n || (known == n && self.location.arrived)
     }

@@ -1,6 +1,6 @@
-//! What the members of a group agree on: its name, its topic, who posts, who lets others in.
+//! Group settings: the name, the topic, who may post and who may invite.
 //!
-//! Admins and owners change it. Each setting has one value, and the later change counts.
+//! Admins and owners can change them. Each setting has a single value, and the latest change wins.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::moving::DecisionContext;
 use crate::projection::SettingRow;
 use crate::roles;
 
-/// The settings that were ever changed, by kind, with the epoch in which each was decided.
+/// The settings that have ever been changed, by kind, each with the epoch in which it was set.
 #[derive(Clone, Debug)]
 pub(super) struct Settings(BTreeMap<u16, (Setting, Epoch)>);
 
@@ -68,7 +68,7 @@ impl Settings {
         self.0.len() * (GROUP_NAME_BYTES + size_of::<(Setting, Epoch)>())
     }
 
-    /// Whether the group is as this setting says.
+    /// Returns whether the setting already has this value.
     fn holds(&self, setting: &Setting) -> bool {
         match self.0.get(&setting.kind()) {
             Some((known, _)) => known == setting,
@@ -82,10 +82,10 @@ impl Settings {
     }
 }
 
-/// Checks the name of a group.
+/// Validates the name of a group.
 ///
 /// # Errors
-/// `bad_request` or `too_large`.
+/// Returns `bad_request` or `too_large`.
 pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     if name.is_empty() {
         return Err(Refusal::new(ErrorCode::BadRequest, "name: empty"));
@@ -95,8 +95,7 @@ pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
 
 pub(super) fn check_text(field: &str, text: &str, most: usize) -> Result<(), Refusal> {
     if text.chars().any(is_unprintable) {
-        let message =
-            format!("{field}: has a control character, or one that turns the direction of text");
+        let message = format!("{field}: has a control character or a text direction override");
         return Err(Refusal::new(ErrorCode::BadRequest, message));
     }
     if text.len() > most {
@@ -105,11 +104,11 @@ pub(super) fn check_text(field: &str, text: &str, most: usize) -> Result<(), Ref
     Ok(())
 }
 
-/// Checks the id of a medium, or the empty text that takes it away.
+/// Validates a media id. An empty string is allowed and clears the value.
 pub(super) fn check_media_id(id: &str) -> Result<(), Refusal> {
     let is_fit = |c: u8| c.is_ascii_alphanumeric() || b"-_".contains(&c);
     if id.len() > MEDIA_ID_CHARS || !id.bytes().all(is_fit) {
-        let message = "avatar_media_id: not the id of a medium";
+        let message = "avatar_media_id: not a valid media id";
         return Err(Refusal::new(ErrorCode::BadRequest, message));
     }
     Ok(())
@@ -122,30 +121,31 @@ fn check(setting: &Setting) -> Result<(), Refusal> {
         Setting::AvatarMediaId(id) => check_media_id(id),
         Setting::PostPolicy(_) | Setting::JoinPolicy(_) => Ok(()),
         Setting::Unknown(_) => {
-            let message = "this node does not know a setting of this kind, or with this value";
+            let message = "this node does not support this setting or value";
             Err(Refusal::new(ErrorCode::UnknownType, message))
         }
     }
 }
 
 impl Conversation {
-    /// What the members call it.
+    /// Returns the conversation's current name.
     pub(super) fn name(&self) -> Option<SmolStr> {
         let created = || self.facts.as_ref().and_then(|facts| facts.name.as_ref());
         self.settings.name().or_else(created).cloned()
     }
 
-    /// Whether a member with this role may post, and edit what they have posted.
+    /// Checks that a member with this role may post and edit their own messages.
     pub(super) fn may_post(&self, role: Role) -> Result<(), Refusal> {
         match self.settings.post_policy() {
             PostPolicy::Admins if role < Role::Admin => {
-                Err(Refusal::new(ErrorCode::Forbidden, "only admins and owners post here"))
+                Err(Refusal::new(ErrorCode::Forbidden, "only admins and owners can post here"))
             }
             PostPolicy::All | PostPolicy::Admins => Ok(()),
         }
     }
 
-    /// The role of a member of this group.
+    /// Returns the actor's role. Fails if the actor is not a member or the conversation has no
+    /// roles.
     pub(super) fn role_in_group(&self, actor: &Actor) -> Result<Role, Refusal> {
         self.readable_by(&actor.tenant, &actor.user)?;
         if !self.id.kind.has_roles() {
@@ -161,14 +161,14 @@ impl Conversation {
         wished: Vec<Setting>,
     ) -> Result<Decision, Refusal> {
         if self.role_in_group(actor)? < Role::Admin {
-            let message = "only admins and owners change what holds for a group";
+            let message = "only admins and owners can change group settings";
             return Err(Refusal::new(ErrorCode::Forbidden, message));
         }
         if wished.is_empty() {
-            return Err(Refusal::new(ErrorCode::BadRequest, "names nothing to change"));
+            return Err(Refusal::new(ErrorCode::BadRequest, "the request contains no changes"));
         }
         wished.iter().try_for_each(check)?;
-        let settings = self.news(wished, |_| true);
+        let settings = self.effective_changes(wished, |_| true);
         if settings.is_empty() {
             return Ok(Decision::Already(Outcome::View { created: false }));
         }
@@ -176,14 +176,15 @@ impl Conversation {
         Ok(self.commit(moment, Event::SettingsChanged(changed)))
     }
 
-    /// The stranded change again, without what was set here after the region was lost (R7).
+    /// Recovers a stranded settings change, omitting the settings that were changed again after the
+    /// region was lost (R7).
     pub(super) fn recover_settings(
         &self,
         stranded: &Change,
         changed: &SettingsChanged,
     ) -> Option<SettingsChanged> {
         let epoch = changed.recovered_from.unwrap_or(stranded.epoch);
-        let settings = self.news(changed.settings.clone(), |set_in| set_in <= epoch);
+        let settings = self.effective_changes(changed.settings.clone(), |set_in| set_in <= epoch);
         let is_admin = self.members.get(&changed.by)?.role >= Role::Admin;
         let (by, recovered_from) = (changed.by.clone(), Some(epoch));
         (is_admin && !settings.is_empty()).then_some(SettingsChanged {
@@ -193,12 +194,16 @@ impl Conversation {
         })
     }
 
-    /// Those that change anything, each once, if what holds now was set in an epoch that may be
-    /// overruled.
-    fn news(&self, wished: Vec<Setting>, may_overrule: impl Fn(Epoch) -> bool) -> Vec<Setting> {
+    /// Returns the requested settings that differ from the current values, one per kind. A setting
+    /// is omitted if `may_overrule` is false for the epoch in which its current value was set.
+    fn effective_changes(
+        &self,
+        wished: Vec<Setting>,
+        may_overrule: impl Fn(Epoch) -> bool,
+    ) -> Vec<Setting> {
         let by_kind: BTreeMap<u16, Setting> =
             wished.into_iter().map(|setting| (setting.kind(), setting)).collect();
-        let is_news = |setting: &Setting| {
+        let is_change = |setting: &Setting| {
             let known = self.settings.0.get(&setting.kind());
             let is_name =
                 matches!(setting, Setting::Name(name) if self.name().as_ref() == Some(name));
@@ -206,6 +211,6 @@ impl Conversation {
                 && !self.settings.holds(setting)
                 && known.is_none_or(|(_, epoch)| may_overrule(*epoch))
         };
-        by_kind.into_values().filter(is_news).collect()
+        by_kind.into_values().filter(is_change).collect()
     }
 }

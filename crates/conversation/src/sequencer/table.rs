@@ -1,5 +1,6 @@
-//! Tables: the durable state of services, in a registry or in a user's own stream. Entries are
-//! changes like any other, so they rest, fail over and are salvaged as messages do.
+//! Key-value tables that hold the durable state of services, in a registry or a user's own stream.
+//! Writes are ordinary changes, so they have the same data residency, failover and salvage as
+//! messages.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -14,12 +15,12 @@ use crate::moving::DecisionContext;
 
 const KEY_BYTES_MAX: usize = 256;
 const VALUE_BYTES_MAX: usize = 128 * 1024;
-/// Deleted keys count: their tombstones stay.
+/// Maximum number of keys per table. Deleted keys count too, because their tombstones are kept.
 const KEYS_MAX: usize = 16_384;
 const TABLE_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// A page ends with the entry that passes this.
+/// Target size of a page. The entry that reaches this size is the last on the page.
 const PAGE_BYTES: usize = 256 * 1024;
-/// An upper estimate of an entry without its value.
+/// Upper estimate of the size of an entry without its value.
 const ENTRY_BYTES: usize = 512;
 
 #[derive(Clone, Debug, Default)]
@@ -49,7 +50,7 @@ impl Table {
         self.value_bytes + self.entries.len() * ENTRY_BYTES
     }
 
-    /// Whether the write changes the table.
+    /// Validates a write and returns whether it changes the table.
     fn admit(&self, write: &TableWrite) -> Result<bool, Refusal> {
         let bytes = write.value.as_ref().map_or(0, |value| value.len());
         if !(1..=KEY_BYTES_MAX).contains(&write.key.len()) || bytes > VALUE_BYTES_MAX {
@@ -61,7 +62,7 @@ impl Table {
         }
         let present = known.filter(|known| known.value.is_some());
         if write.if_match.is_some_and(|etag| etag != present.map_or(0, |present| present.etag)) {
-            return Err(Refusal::new(ErrorCode::Conflict, "the entry has changed meanwhile"));
+            return Err(Refusal::new(ErrorCode::Conflict, "the entry was modified concurrently"));
         }
         if write.value.is_none() {
             return Ok(present.is_some());
@@ -80,7 +81,8 @@ fn value_bytes(stored: &Stored) -> usize {
 }
 
 impl Conversation {
-    /// The gate has checked that this conversation is the table that the write names.
+    /// Decides a table write. The caller has already checked that this conversation holds the table
+    /// named in the write.
     pub(super) fn decide_write(
         &self,
         moment: DecisionContext<'_>,
@@ -102,7 +104,7 @@ impl Conversation {
         Ok(self.commit_own(moment, actor, event))
     }
 
-    /// Answers [`Query::Entries`](wire::command::Query::Entries).
+    /// Handles [`Query::Entries`](wire::command::Query::Entries).
     #[must_use]
     pub fn entries(&self, prefix: &str, after: Option<&str>, limit: u16) -> Answer {
         let from =

@@ -1,7 +1,7 @@
-//! What is at hand of messages that others change: edits, reactions, replies in a thread.
+//! A cache of the messages targeted by edits, reactions and thread replies.
 //!
-//! A message is read from the projections when the first change of it is asked for, and kept up to
-//! date from then on. So a decision never waits for the projections of the changes before it.
+//! A message is loaded from the projections for the first request that targets it, and is kept up
+//! to date from then on. A decision therefore never waits for earlier changes to be projected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,67 +13,71 @@ use wire::{Epoch, UserId};
 
 use crate::dedupe::fingerprint_of_message;
 
-/// Messages at hand for each conversation. More are forgotten once they are projected.
+/// Maximum number of cached messages per conversation. Above the limit, messages whose changes are
+/// all projected are evicted.
 const TARGETS_MAX: usize = 64;
-/// An upper estimate of a message at hand or an attachment, and of one user's reactions to it, bytes.
+/// Upper estimates of the size of a cached message or attachment, and of one user's reactions to a
+/// message, in bytes.
 const TARGET_BYTES: usize = 640;
 const REACTOR_BYTES: usize = 160;
 
-/// A message as the projections show it, for a decision about it.
+/// A message loaded from the projections for a decision that depends on it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LoadedMessage {
-    /// The message; none when there is none.
+    /// The message, or `None` if it does not exist.
     pub change: Option<Recorded>,
-    /// Users by reaction.
+    /// The number of users for each reaction.
     pub reactions: Vec<(SmolStr, u32)>,
-    /// The reactions of the user who was asked about.
+    /// The reactions of the requested user.
     pub of_user: Vec<SmolStr>,
-    /// Replies in its thread.
+    /// The number of replies in the message's thread.
     pub replies: u32,
 }
 
-/// A message that is being changed.
+/// The cached state of one message.
 #[derive(Clone, Debug)]
 pub(super) struct Target {
-    /// When and where it was sent; none when there is no such message.
+    /// The message's metadata, or `None` if it does not exist.
     pub(super) sent: Option<Sent>,
     pub(super) reactions: BTreeMap<SmolStr, u32>,
-    /// Of the users who were asked about.
+    /// The reactions of each user whose reactions have been loaded.
     by: BTreeMap<UserId, BTreeSet<SmolStr>>,
     pub(super) replies: u32,
-    /// The last change of it.
+    /// The `ver` of the last change applied to this entry.
     touched_ver: u64,
 }
 
-/// A message without its text. The attachments stay: an edit keeps them, a deletion names them.
+/// A message without its text. The attachments are kept, because an edit preserves them and a
+/// deletion lists them.
 #[derive(Clone, Debug)]
 pub(super) struct Sent {
     pub(super) ver: u64,
     pub(super) epoch: Epoch,
     pub(super) ts_ms: u64,
     pub(super) message: Message,
-    /// Of the draft as it was sent.
+    /// The fingerprint of the draft as originally sent.
     pub(super) fingerprint: u64,
 }
 
 impl Target {
-    /// Whether this user's reactions are at hand.
+    /// Returns whether this user's reactions are cached.
     pub(super) fn knows(&self, user: &UserId) -> bool {
         self.by.contains_key(user)
     }
 
-    /// Whether the user reacts so; none when their reactions are not at hand.
+    /// Returns whether the user has reacted with `emoji`, or `None` if their reactions are not
+    /// cached.
     pub(super) fn reacts(&self, user: &UserId, emoji: &SmolStr) -> Option<bool> {
         self.by.get(user).map(|of_user| of_user.contains(emoji))
     }
 }
 
-/// The messages at hand of one conversation.
+/// The cached messages of one conversation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Targets {
     known: BTreeMap<u64, Target>,
-    /// Grows when something is forgotten. What was read before that may be older than what was
-    /// forgotten, and does not count.
+    /// Incremented on every eviction. A read that started in an earlier generation is discarded,
+    /// because it may be older than the evicted state.
     generation: u64,
 }
 
@@ -86,8 +90,8 @@ impl Targets {
         self.generation
     }
 
-    /// Takes what was read of a message. The read began in `generation`, when all changes of the
-    /// message that were not at hand were projected.
+    /// Caches a loaded message. The read started in `generation`, at which time all uncached
+    /// changes to the message were projected.
     pub(super) fn load(
         &mut self,
         generation: u64,
@@ -107,12 +111,12 @@ impl Targets {
             touched_ver: 0,
         });
         if let Some(user) = user {
-            // Were they there, they would be newer.
+            // If the user's reactions are already cached, they are newer than the loaded ones.
             target.by.entry(user.clone()).or_insert_with(|| of_user.into_iter().collect());
         }
     }
 
-    /// Forgets messages over the bound of which everything is projected, the changes up to
+    /// If the cache exceeds its limit, evicts the messages that have not changed after
     /// `projected_ver`.
     pub(super) fn forget(&mut self, projected_ver: u64) {
         if self.known.len() <= TARGETS_MAX && self.reactors() <= TARGETS_MAX * TARGETS_MAX {
@@ -163,7 +167,7 @@ impl Targets {
         }
     }
 
-    /// A reply in the thread that this message started.
+    /// Records a reply in the thread started by message `root`.
     pub(super) fn replied(&mut self, change: &Change, root: u64, reply_no: u32) {
         let Some(target) = self.known.get_mut(&root) else { return };
         (target.touched_ver, target.replies) = (change.ver, reply_no);

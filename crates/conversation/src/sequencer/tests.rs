@@ -59,7 +59,7 @@ fn at(epoch: u64, slot: u64) -> Position {
 static NEVER_FORKED: LazyLock<Starts> =
     LazyLock::new(|| [(Epoch(1), Slot(0))].into_iter().collect());
 
-/// In the shard in which all are born.
+/// Returns a decision context for the shard in which all test conversations are created.
 fn moment(now_ms: u64, epoch: u64) -> DecisionContext<'static> {
     let shard = id(ConversationKind::Group, [0; 16]).shard;
     DecisionContext {
@@ -71,7 +71,7 @@ fn moment(now_ms: u64, epoch: u64) -> DecisionContext<'static> {
     }
 }
 
-/// Decides and applies, as an owner does.
+/// Decides a command and applies the resulting changes, as a shard owner does.
 fn run(conversation: &mut Conversation, by: &str, command: impl Into<Command>) -> Decision {
     let command = command.into();
     if let Some(needed) = conversation.needs_message(&actor(by), &command) {
@@ -89,11 +89,11 @@ fn run(conversation: &mut Conversation, by: &str, command: impl Into<Command>) -
 fn code(decision: Decision) -> ErrorCode {
     match decision {
         Decision::Refuse(refusal) => refusal.code,
-        other => panic!("not refused: {other:?}"),
+        other => panic!("not rejected: {other:?}"),
     }
 }
 
-/// A group of `ann`, its owner, and `bob`.
+/// Returns a group with `ann` as its owner and `bob` as a member.
 fn group() -> Conversation {
     let mut group = Conversation::empty(id(ConversationKind::Group, [7; 16]));
     run(
@@ -127,20 +127,20 @@ fn a_group_begins_with_its_creator_as_owner() {
 }
 
 #[test]
-fn creating_a_group_twice_is_one_creation() {
+fn creating_a_group_twice_is_idempotent() {
     let mut group = group();
     let again = || UserCommand::CreateGroup { name: "tea".into(), members: vec![] };
     assert_eq!(run(&mut group, "ann", again()), Decision::Already(Outcome::View { created: true }));
     assert_eq!(
         code(run(&mut group, "bob", again())),
         ErrorCode::NotFound,
-        "nobody else's creation"
+        "another user cannot retry the creation"
     );
     assert_eq!(group.head_ver(), 1);
 }
 
 #[test]
-fn a_group_needs_a_name_and_few_enough_members() {
+fn a_group_needs_a_valid_name_and_a_limited_number_of_members() {
     let mut empty = Conversation::empty(id(ConversationKind::Group, [7; 16]));
     let mut create = |name: &str, members: usize| {
         let members = (0..members).map(|n| user(&format!("u{n}"))).collect();
@@ -162,7 +162,11 @@ fn both_sides_of_a_direct_conversation_open_the_same_one() {
     let mut direct = Conversation::empty(id(ConversationKind::Direct, key));
     let open = |with: &str| UserCommand::OpenDirect { with: user(with) };
     assert_eq!(code(run(&mut direct, "ann", open("ann"))), ErrorCode::BadRequest);
-    assert_eq!(code(run(&mut direct, "ann", open("cat"))), ErrorCode::BadRequest, "another's key");
+    assert_eq!(
+        code(run(&mut direct, "ann", open("cat"))),
+        ErrorCode::BadRequest,
+        "the id belongs to a different pair of users"
+    );
     assert!(matches!(run(&mut direct, "bob", open("ann")), Decision::Commit(_)));
     assert_eq!(
         run(&mut direct, "ann", open("bob")),
@@ -198,7 +202,7 @@ fn seq_and_ver_are_dense() {
 }
 
 #[test]
-fn a_retry_gets_its_old_seq_and_another_body_is_refused() {
+fn a_retry_keeps_its_seq_and_a_different_body_is_rejected() {
     let mut group = group();
     run(&mut group, "bob", send("m1", "hi"));
     run(&mut group, "ann", send("m1", "hi"));
@@ -207,14 +211,14 @@ fn a_retry_gets_its_old_seq_and_another_body_is_refused() {
     assert_eq!(code(run(&mut group, "bob", send("m1", "ho"))), ErrorCode::ClientMsgIdReused);
     let other = UserCommand::Send(Draft { reply_to: Some(1), ..draft("m1", "hi") });
     assert_eq!(code(run(&mut group, "bob", other)), ErrorCode::ClientMsgIdReused);
-    assert_eq!(group.head_seq(), 2, "the same id of another sender is another message");
+    assert_eq!(group.head_seq(), 2, "the same id from a different sender is a different message");
 }
 
 #[test]
 fn a_retry_across_takeover_keeps_its_seq() {
     let mut group = group();
     run(&mut group, "bob", send("m1", "hi"));
-    let sent = Seen {
+    let sent = DedupeEntry {
         seq: 1,
         epoch: Epoch(1),
         ts_ms: NOW,
@@ -222,7 +226,7 @@ fn a_retry_across_takeover_keeps_its_seq() {
         at: at(1, 2),
         ver: 2,
     };
-    // The next owner has the conversation from its projection, and the dedupe row with it.
+    // The next owner loads the conversation and the dedupe row from the projections.
     let mut loaded = Conversation::load(group.id(), rows_of(&group));
     let retry = send("m1", "hi");
     assert!(loaded.needs_dedupe_lookup(&actor("bob"), &retry));
@@ -231,7 +235,7 @@ fn a_retry_across_takeover_keeps_its_seq() {
         ack(&decision),
         Ack { seq: 1, epoch: Epoch(1), ts_ms: NOW, duplicate: true, ver: 2 }
     );
-    // One that was never committed is appended once, after the head.
+    // A send that was never committed is appended once, after the head.
     let decision = loaded.decide(moment(NOW + 5, 2), &actor("bob"), send("m2", "hi"), None);
     assert_eq!(
         ack(&decision),
@@ -242,7 +246,7 @@ fn a_retry_across_takeover_keeps_its_seq() {
     assert!(!loaded.needs_dedupe_lookup(&actor("bob"), &send("m2", "hi")), "now it is in memory");
 }
 
-/// A message as its row has it.
+/// Returns a message as stored in its row.
 fn said(seq: u64) -> Recorded {
     let message = Message {
         seq,
@@ -258,13 +262,13 @@ fn said(seq: u64) -> Recorded {
     Change { conversation, ver: seq + 1, epoch: Epoch(1), ts_ms: NOW, event }.into()
 }
 
-/// As if the message had been read from the store.
-fn load_said(conversation: &mut Conversation, needed: &Needed) {
+/// Caches a message as if it had been read from the store.
+fn load_said(conversation: &mut Conversation, needed: &RequiredMessage) {
     let loaded = LoadedMessage { change: Some(said(needed.seq)), ..LoadedMessage::default() };
     conversation.load_message(conversation.messages_generation(), needed, loaded);
 }
 
-/// Of every row.
+/// The position of every row returned by `rows_of`.
 const AT: Position = Position { epoch: Epoch(1), slot: Slot(3) };
 
 fn rows_of(conversation: &Conversation) -> LoadedConversation {
@@ -318,7 +322,7 @@ fn rows_of(conversation: &Conversation) -> LoadedConversation {
 }
 
 #[test]
-fn a_client_msg_id_is_free_again_after_thirty_days() {
+fn a_client_msg_id_can_be_reused_after_thirty_days() {
     let mut group = group();
     run(&mut group, "bob", send("m1", "hi"));
     let decide = |now| group.decide(moment(now, 1), &actor("bob"), send("m1", "hi"), None);
@@ -327,7 +331,7 @@ fn a_client_msg_id_is_free_again_after_thirty_days() {
 }
 
 #[test]
-fn who_was_removed_still_learns_what_became_of_his_message() {
+fn a_removed_sender_still_gets_the_result_of_an_earlier_send() {
     let mut group = group();
     run(&mut group, "bob", send("m1", "hi"));
     run(
@@ -340,7 +344,7 @@ fn who_was_removed_still_learns_what_became_of_his_message() {
 }
 
 #[test]
-fn strangers_and_other_tenants_learn_nothing() {
+fn non_members_and_other_tenants_learn_nothing() {
     let mut group = group();
     assert_eq!(code(run(&mut group, "eve", send("m1", "hi"))), ErrorCode::NotAMember);
     let elsewhere = Actor { tenant: TenantId::new("other").unwrap(), ..actor("ann") };
@@ -377,7 +381,7 @@ fn strangers_and_other_tenants_learn_nothing() {
 }
 
 #[test]
-fn a_draft_has_its_limits() {
+fn draft_limits_are_enforced() {
     let mut group = group();
     run(&mut group, "bob", send("m1", "hi"));
     let ok = draft("m2", "hi");
@@ -413,7 +417,7 @@ fn a_draft_has_its_limits() {
 }
 
 #[test]
-fn epoch_and_time_never_fall() {
+fn epoch_and_timestamp_never_decrease() {
     let group = group();
     let decision = group.decide(moment(NOW - 500, 0), &actor("bob"), send("m1", "hi"), None);
     assert_eq!(
@@ -423,7 +427,7 @@ fn epoch_and_time_never_fall() {
 }
 
 #[test]
-fn a_gap_is_refused_and_a_repetition_is_nothing() {
+fn a_gap_is_rejected_and_a_repeated_change_is_ignored() {
     let mut ours = group();
     let Decision::Commit(changes) = run(&mut ours, "bob", send("m1", "hi")) else { unreachable!() };
     let mut theirs = Conversation::empty(ours.id());
@@ -435,7 +439,7 @@ fn a_gap_is_refused_and_a_repetition_is_nothing() {
 }
 
 #[test]
-fn a_change_of_a_kind_not_known_yet_still_counts() {
+fn a_change_of_an_unknown_kind_still_advances_ver() {
     let mut group = group();
     let event = Event::Unknown(Unknown::new(999, bytes::Bytes::from_static(b"?")));
     let change = Change { conversation: group.id(), ver: 2, epoch: Epoch(3), ts_ms: NOW, event };
@@ -444,7 +448,7 @@ fn a_change_of_a_kind_not_known_yet_still_counts() {
 }
 
 #[test]
-fn a_view_is_paged_by_user() {
+fn a_view_is_paginated_by_user() {
     let mut big = Conversation::empty(id(ConversationKind::Group, [9; 16]));
     let members = (0..MEMBERS_PER_PAGE).map(|n| user(&format!("u{n:05}"))).collect();
     run(&mut big, "ann", UserCommand::CreateGroup { name: "all".into(), members });
@@ -460,21 +464,24 @@ fn a_view_is_paged_by_user() {
 }
 
 #[test]
-fn what_was_lost_with_a_region_is_not_believed() {
+fn rows_lost_with_a_region_are_invalid() {
     let cut = Starts::from_iter([(Epoch(1), Slot(0)), (Epoch(2), Slot(3))]);
     let rows = rows_of(&group());
     let id = group().id();
     assert!(rows.counts(id, &NEVER_FORKED));
-    assert!(!rows.counts(id, &cut), "slot 3 is the later term's");
+    assert!(!rows.counts(id, &cut), "slot 3 belongs to the later term");
     let old = rows.head.map(|row| HeadRow { at: Position::default(), ..row });
     assert!(
         LoadedConversation { head: old, ..LoadedConversation::default() }.counts(id, &cut),
-        "it does not say"
+        "a row without a position is valid"
     );
     let superseded = Starts::from_iter([(Epoch(0), Slot(0))]);
-    assert!(rows.counts(id, &superseded), "a later term's: what is over is the reader's own");
-    // The group counts; the second was said in the later term in place of a lost one; the third is
-    // lost.
+    assert!(
+        rows.counts(id, &superseded),
+        "a row from a later term is valid; the reader's own term has ended"
+    );
+    // The creation is valid. The second change replaced a lost one in the later term. The third
+    // change is lost.
     let mut whole = group();
     let mut said = |name: &str| match run(&mut whole, "ann", send(name, "x")) {
         Decision::Commit(mut changes) => changes.remove(0),
@@ -492,6 +499,6 @@ fn what_was_lost_with_a_region_is_not_believed() {
     assert_eq!(
         replayed.replay(&[(at(2, 3), second.into())], &known),
         Replayed::All,
-        "it has that already"
+        "the change was already applied"
     );
 }

@@ -1,4 +1,4 @@
-//! A conversation as its members see it.
+//! Builds the views of a conversation that are returned to its members.
 
 use std::ops::Bound;
 
@@ -9,8 +9,8 @@ use wire::{ConversationId, ConversationKind, Durability, RegionId, UserId};
 use super::{Conversation, Member, Outcome};
 
 impl Conversation {
-    /// The view for `reader`, served by `acting`: one page of members, after `members_after`. A
-    /// channel shows the reader alone.
+    /// Returns the view for `reader` as served by region `acting`, with one page of members after
+    /// `members_after`. For a channel, the only member listed is the reader.
     #[must_use]
     pub fn view(
         &self,
@@ -38,7 +38,8 @@ impl Conversation {
         }
     }
 
-    /// As [`Conversation::view`] without a member: it travels with changes, to everyone.
+    /// Like [`Conversation::view`], but without any members, so that it can be sent to everyone
+    /// along with changes.
     #[must_use]
     pub fn outline(&self, acting: RegionId) -> View {
         View {
@@ -56,7 +57,7 @@ impl Conversation {
         }
     }
 
-    /// The answer to a user, or to a node, from the state as it is now.
+    /// Builds the response to a user or node from the current state.
     #[must_use]
     pub fn answer(&self, outcome: Outcome, acting: RegionId, to: Option<&UserId>) -> Answer {
         match outcome {
@@ -72,17 +73,19 @@ impl Conversation {
                 Answer::Configured(self.inbox.settings(&conversation))
             }
             Outcome::Moving(to) => Answer::Moving(to),
-            // The driver of a single-region shard knows which regions have the slot. An arrival
-            // that is not yet everywhere is offered again.
+            // For a single-region shard, only the driver knows which regions have the slot. The
+            // transfer is offered again until its arrival is replicated everywhere.
             Outcome::TransferAccepted => Answer::TransferAccepted {
                 everywhere: self.id.shard.durability == Durability::MultiRegion,
             },
         }
     }
 
-    /// For a user stream: the user's conversations in the order of ids, at most `limit` (0: all)
-    /// after `after`, and whether there are more. Other shards know heads and read cursors, so the
-    /// caller fills them in. Here they are as if nothing had been written since the user joined.
+    /// Returns up to `limit` of a user stream's conversations after `after`, ordered by id, and
+    /// whether there are more. A `limit` of 0 means no limit.
+    ///
+    /// Heads and read cursors are stored in other shards, so the caller must fill them in. The
+    /// values returned here assume that nothing was sent since the user joined.
     #[must_use]
     pub fn inbox_lines(
         &self,

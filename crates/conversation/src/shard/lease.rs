@@ -1,17 +1,17 @@
-//! The lease row of a shard: who may write its log, and what a claimant must know of earlier
-//! owners.
+//! The lease row of a shard. It records which core may write the log, and what a claimant needs to
+//! know about earlier owners.
 //!
-//! Only conditional writes change it. The functions here say what each write leaves behind, for
-//! stores that can run code (embedded and simulated); the others say the same in a conditional
-//! statement.
+//! The row is changed only by conditional writes. The functions here compute the result of each
+//! write for stores that can run code (embedded and simulated). Other stores implement the same
+//! logic as conditional statements.
 
 use serde::{Deserialize, Serialize};
 use wire::{Durability, Epoch, NodeId, RegionId, Slot};
 
 use super::starts::Starts;
 
-/// A number drawn anew for every claim. A claimant recognises its own claim by it after an unknown
-/// outcome.
+/// A random number generated for each claim. After a write with an unknown outcome, a claimant uses
+/// it to recognize its own claim.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
 )]
@@ -26,73 +26,77 @@ pub enum Cas {
     Refused,
 }
 
-/// How an owner confirms that its term still holds before it acknowledges.
+/// The method by which an owner confirms that its term is still current before it acknowledges.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
 )]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum FenceMode {
-    /// A quorum read of the fence after every append. Trusts no clock.
+    /// A quorum read of the fence after every append. Does not rely on clocks.
     #[default]
     Read,
-    /// The timed lease of its process ([`CoreLease`](super::CoreLease)). Trusts that no clock runs
-    /// more than a stated rate off. A single-region shard reads the fence of its region as well
-    /// (R1).
+    /// The timed lease of the owner's process ([`CoreLease`](super::CoreLease)). Relies on clock
+    /// drift staying within the configured rate. A single-region shard also reads the fence in its
+    /// region (R1).
     Lease,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Lease {
-    /// The last term that was claimed; 0 before the first.
+    /// The epoch of the last claim, or 0 before the first.
     pub epoch: Epoch,
-    /// The claimant.
+    /// The node that made the last claim.
     pub owner: Option<NodeId>,
     /// The claim's nonce.
     pub nonce: Nonce,
-    /// Whether `epoch` has sealed its start. Until then it has written nothing.
+    /// Whether `epoch` has sealed its start slot. A term writes no frames before that.
     pub sealed: bool,
-    /// Where every sealed epoch starts.
+    /// The start slot of every sealed epoch.
     pub starts: Starts,
-    /// The mode of the term `epoch`. Claimants obey the row, not their configuration; only a claim
-    /// changes it (L7).
+    /// The fence mode of the term `epoch`. Claimants follow this value rather than their own
+    /// configuration, and only a claim changes it (L7).
     pub fence_mode: FenceMode,
-    /// Region and mode of the last *sealed* term, the last that can have acknowledged anything. A
-    /// claim that was never sealed has moved nothing (R2). None before the first seal.
+    /// The region and fence mode of the last *sealed* term, which is the last one that can have
+    /// acknowledged anything. An unsealed claim does not change it (R2). `None` before the first
+    /// seal.
     pub acting: Option<Acting>,
-    /// The owner released the shard (L6, R8): everything ever acknowledged stands before this slot,
-    /// and nothing more will be. It binds every claimant until one seals.
+    /// Set if the owner released the shard (L6, R8). Everything acknowledged lies before this slot,
+    /// and nothing more will be acknowledged. This applies to every claimant until one of them
+    /// seals.
     pub released: Option<Slot>,
-    /// Takeovers that left a region behind, and perhaps acknowledged rows, until these are
-    /// salvaged. Oldest first.
+    /// Takeovers that may have left acknowledged rows behind in another region, oldest first. Each
+    /// is kept until its rows are salvaged.
     pub forks: Vec<Fork>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Acting {
     pub region: RegionId,
-    /// For single-region durability: with [`FenceMode::Lease`], another region can make sure that
-    /// the term has ended.
+    /// The term's fence mode. For single-region durability, [`FenceMode::Lease`] lets another
+    /// region ensure that the term has ended.
     pub fence_mode: FenceMode,
 }
 
-/// A takeover of a single-region shard that went on in another region, perhaps with less than was
-/// acknowledged.
+/// A takeover that continued a single-region shard in another region, possibly without some
+/// acknowledged rows.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Fork {
-    /// The term that began with it.
+    /// The epoch of the term that began with this takeover.
     pub epoch: Epoch,
-    /// Its first slot. Older rows from here on are void, and may be stranded.
+    /// The first slot of that term. Rows of older epochs from this slot on are void and may be
+    /// stranded.
     pub start: Slot,
-    /// The region left behind, which still holds them.
+    /// The previous region, which still holds the stranded rows.
     pub from: RegionId,
-    /// Which epoch owned which slot from `start` on, before the fork. The seal removes this from
-    /// the shard's own [`Starts`].
+    /// The epoch starts for the slots from `start` on, as they were before the fork. The seal
+    /// removes them from the shard's own [`Starts`].
     pub old: Starts,
 }
 
 impl Lease {
-    /// The row after a claim that observed this row. None when another claim came first.
+    /// Returns the row after a claim that observed epoch `observed`, or `None` if another claim
+    /// came first.
     #[must_use]
     pub fn claimed(
         &self,
@@ -111,7 +115,8 @@ impl Lease {
         })
     }
 
-    /// The row after a seal. None when the claim is no longer the last one, or is sealed already.
+    /// Returns the row after a seal, or `None` if the claim has been superseded or is already
+    /// sealed.
     #[must_use]
     pub fn sealed_at(
         &self,
@@ -132,8 +137,9 @@ impl Lease {
         })
     }
 
-    /// The fork that the last claim makes by sealing at `start`. There is one when it continues in
-    /// another region than the last sealed term, which had not released the shard (R2).
+    /// Returns the fork that the last claim creates by sealing at `start`. There is a fork if the
+    /// claimant is in a different region than the last sealed term, and that term did not release
+    /// the shard (R2).
     #[must_use]
     pub fn fork_at(&self, durability: Durability, start: Slot) -> Option<Fork> {
         let from = self.left_by(durability, self.owner.as_ref()?.region)?.region;
@@ -141,22 +147,22 @@ impl Lease {
         self.released.is_none().then_some(Fork { epoch: self.epoch, start, from, old })
     }
 
-    /// The last sealed term, if a claimant in `region` leaves it behind: if the quorum by which
-    /// that term acknowledges need not meet the claimant's own. With multi-region durability all
-    /// quorums meet.
+    /// Returns the last sealed term if its quorums need not intersect those of a claimant in
+    /// `region`. With multi-region durability all quorums intersect, so the result is `None`.
     #[must_use]
     pub fn left_by(&self, durability: Durability, region: RegionId) -> Option<Acting> {
         self.acting.filter(|acting| durability == Durability::Region && acting.region != region)
     }
 
-    /// The row after a release. None when the term is no longer that claim's, or was never served.
+    /// Returns the row after a release, or `None` if the claim has been superseded or was never
+    /// sealed.
     #[must_use]
     pub fn released_at(&self, epoch: Epoch, nonce: Nonce, end: Slot) -> Option<Self> {
         (self.is(epoch, nonce) && self.sealed).then(|| Self { released: Some(end), ..self.clone() })
     }
 
-    /// The row after a salvage has ended: the fork at which `fork` began is closed. None when the
-    /// term that salvaged is no longer the last one (R7).
+    /// Returns the row after a completed salvage, without the fork that began epoch `fork`. Returns
+    /// `None` if the salvaging term is no longer the current one (R7).
     #[must_use]
     pub fn closed(&self, epoch: Epoch, nonce: Nonce, fork: Epoch) -> Option<Self> {
         let mut closed = self.clone();
@@ -196,14 +202,14 @@ mod tests {
         assert_eq!(
             claimed.claimed(Epoch(0), &node, Nonce(8), FenceMode::Read),
             None,
-            "another came first"
+            "another claim came first"
         );
-        assert_eq!(seal(&claimed, 1, 8, 0), None, "not that claim");
+        assert_eq!(seal(&claimed, 1, 8, 0), None, "the nonce does not match");
         let sealed = seal(&claimed, 1, 7, 0).unwrap();
         assert_eq!(sealed.starts.get(Epoch(1)), Some(Slot(0)));
-        assert_eq!(seal(&sealed, 1, 7, 5), None, "a term starts once");
+        assert_eq!(seal(&sealed, 1, 7, 5), None, "a term is sealed only once");
         let next = claim(&sealed, HOME, 9);
-        assert_eq!(seal(&next, 1, 7, 0), None, "a newer claim is there");
+        assert_eq!(seal(&next, 1, 7, 0), None, "a newer claim exists");
         assert!(!next.sealed && next.starts == sealed.starts);
     }
 
@@ -216,41 +222,49 @@ mod tests {
         );
         let home = seal(&claim(&home, HOME, 2), 4);
         assert!(home.forks.is_empty(), "inside the region");
-        // A claimant in the other region dies after its claim; the next one there still leaves the
-        // first region.
+        // A claimant in the other region crashes after claiming. The next claimant there still
+        // forks from the first region.
         let died = claim(&home, AWAY, 3);
         let away = seal(&claim(&died, AWAY, 4), 3);
         let old = Starts::from_iter([(Epoch(1), Slot(0)), (Epoch(2), Slot(4))]);
         assert_eq!(away.forks, [Fork { epoch: Epoch(4), start: Slot(3), from: RegionId(1), old }]);
-        assert_eq!(away.starts.get(Epoch(2)), None, "which is why the fork keeps the old starts");
-        // A claim that was never sealed has moved nothing.
+        assert_eq!(
+            away.starts.get(Epoch(2)),
+            None,
+            "the seal removes epoch 2, so the fork must keep the old starts"
+        );
+        // A claim that was never sealed does not change the acting region.
         let back = seal(&claim(&claim(&home, AWAY, 5), HOME, 6), 6);
         assert!(back.forks.is_empty());
         let wide = claim(&home, AWAY, 7);
         let wide =
             wide.sealed_at(Durability::MultiRegion, wide.epoch, wide.nonce, Slot(4)).unwrap();
-        assert!(wide.forks.is_empty(), "the quorums of multi-region shards meet");
+        assert!(wide.forks.is_empty(), "the quorums of multi-region shards intersect");
     }
 
     #[test]
-    fn a_release_binds_until_a_seal_and_makes_no_fork() {
+    fn a_release_applies_until_the_next_seal_and_prevents_a_fork() {
         let home = seal(&claim(&Lease::default(), HOME, 1), 0);
-        assert_eq!(home.released_at(Epoch(1), Nonce(2), Slot(5)), None, "not that term");
+        assert_eq!(
+            home.released_at(Epoch(1), Nonce(2), Slot(5)),
+            None,
+            "the nonce is not that of the term"
+        );
         let unsealed = claim(&home, HOME, 2);
         assert_eq!(
             unsealed.released_at(Epoch(2), Nonce(2), Slot(5)),
             None,
-            "the term before it may still acknowledge"
+            "the previous term may still acknowledge"
         );
         let released = home.released_at(Epoch(1), Nonce(1), Slot(5)).unwrap();
         let claimed = claim(&claim(&released, AWAY, 3), AWAY, 4);
-        assert_eq!(claimed.released, Some(Slot(5)), "however many claim");
+        assert_eq!(claimed.released, Some(Slot(5)), "the release survives any number of claims");
         let away = seal(&claimed, 5);
         assert_eq!((away.released, away.forks.len()), (None, 0));
     }
 
     #[test]
-    fn only_the_present_owner_closes_a_fork() {
+    fn only_the_current_owner_can_close_a_fork() {
         let home = seal(&claim(&Lease::default(), HOME, 1), 0);
         let away = seal(&claim(&home, AWAY, 2), 3);
         assert_eq!(away.closed(Epoch(1), Nonce(1), Epoch(2)), None);
@@ -263,6 +277,6 @@ mod tests {
         );
         let closed = seal(&unsealed, 6).closed(Epoch(3), Nonce(3), Epoch(2)).unwrap();
         assert!(closed.forks.is_empty());
-        assert_eq!(closed.closed(Epoch(3), Nonce(3), Epoch(2)), None, "it is closed once");
+        assert_eq!(closed.closed(Epoch(3), Nonce(3), Epoch(2)), None, "a fork is closed only once");
     }
 }

@@ -1,7 +1,8 @@
-//! Makes sure that owners who acknowledge by a timed lease have stopped (L4). It lists the
-//! incarnations, waits until every lease it saw must be over by its owner's own clock, and revokes
-//! each on condition that it was not renewed in between. A renewal shows that the owner is alive,
-//! and everything starts over.
+//! Ensures that owners which acknowledge under a timed lease have stopped (L4).
+//!
+//! The revoker lists the incarnations, waits until each observed lease must have expired on its
+//! owner's clock, and revokes each one on condition that it has not been renewed. A renewal shows
+//! that the owner is alive, and the procedure starts over.
 
 use std::mem;
 
@@ -12,19 +13,19 @@ use super::lease::{Cas, Nonce};
 use super::takeover::{Op, OpResult, TakeoverError};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Whose {
-    /// All incarnations of all cores. Nobody can tell from outside which of them still acknowledges
-    /// by an older term (R1).
+enum RevocationScope {
+    /// All incarnations of all cores in a region, because there is no way to determine from outside
+    /// which of them still acknowledges under an older term (R1).
     Region(RegionId),
-    /// All incarnations of a node; the one that owns the shard is among them.
+    /// All incarnations of a node, which include the one that owns the shard.
     Node(NodeId),
 }
 
-/// Revokes leases, for one takeover.
+/// The lease revocation state machine for one takeover.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct LeaseRevoker {
-    whose: Whose,
-    /// Our own incarnation, which knows by itself that it has stopped.
+    whose: RevocationScope,
+    /// The claimant's own incarnation, which is not revoked because it knows that it has stopped.
     except: Nonce,
     timing: Timing,
     step: Step,
@@ -40,14 +41,14 @@ enum Step {
 
 impl LeaseRevoker {
     pub(super) fn of_region(region: RegionId, except: Nonce, timing: Timing) -> Self {
-        Self { whose: Whose::Region(region), except, timing, step: Step::Read }
+        Self { whose: RevocationScope::Region(region), except, timing, step: Step::Read }
     }
 
     pub(super) fn of_node(node: NodeId, except: Nonce, timing: Timing) -> Self {
-        Self { whose: Whose::Node(node), except, timing, step: Step::Read }
+        Self { whose: RevocationScope::Node(node), except, timing, step: Step::Read }
     }
 
-    /// What to do next. None when every lease in question is revoked.
+    /// Returns the next operation, or `None` once all leases in scope are revoked.
     pub(super) fn next(&self) -> Option<Op> {
         let region = self.region();
         Some(match &self.step {
@@ -66,11 +67,11 @@ impl LeaseRevoker {
                 Step::Break { lives }
             }
             (Step::Break { .. }, OpResult::Cas(Cas::Applied)) => Step::Over,
-            // Renewed in between, or unknown: what was read no longer counts, and neither does the
-            // wait.
+            // A lease was renewed or the outcome is unknown, so both the read and the wait must be
+            // repeated.
             (Step::Break { .. }, OpResult::Cas(Cas::Refused) | OpResult::Unknown) => Step::Read,
             (step @ Step::Wait { .. }, OpResult::Clock(_)) | (step, OpResult::Unknown) => step,
-            (_, _) => return Err(TakeoverError::Misled),
+            (_, _) => return Err(TakeoverError::UnexpectedResult),
         };
         Ok(())
     }
@@ -79,8 +80,8 @@ impl LeaseRevoker {
         let holds =
             leases.into_iter().filter(|lease| !lease.broken && lease.incarnation != self.except);
         let lives = holds.filter(|lease| match &self.whose {
-            Whose::Region(region) => lease.node.region == *region,
-            Whose::Node(node) => lease.node == *node,
+            RevocationScope::Region(region) => lease.node.region == *region,
+            RevocationScope::Node(node) => lease.node == *node,
         });
         let lives: Vec<_> = lives.map(|lease| (lease.incarnation, lease.beat)).collect();
         if lives.is_empty() {
@@ -91,8 +92,8 @@ impl LeaseRevoker {
 
     fn region(&self) -> RegionId {
         match &self.whose {
-            Whose::Region(region) => *region,
-            Whose::Node(node) => node.region,
+            RevocationScope::Region(region) => *region,
+            RevocationScope::Node(node) => node.region,
         }
     }
 }
@@ -131,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn every_life_of_a_region_is_broken_after_the_wait() {
+    fn every_incarnation_in_a_region_is_revoked_after_the_wait() {
         let mut lease_revoker = LeaseRevoker::of_region(REGION, MINE, timing());
         lease_revoker.on(OpResult::Unknown).unwrap();
         seen(
@@ -150,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_renewed_in_between_is_watched_anew() {
+    fn a_renewed_lease_restarts_the_wait() {
         for refused in [OpResult::Cas(Cas::Refused), OpResult::Unknown] {
             let mut lease_revoker = LeaseRevoker::of_region(REGION, MINE, timing());
             seen(&mut lease_revoker, vec![core("a", 1, 5, false), core("b", 3, 7, false)], 100);
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_node_the_other_lives_are_broken_and_not_our_own() {
+    fn all_incarnations_of_a_node_except_our_own_are_revoked() {
         let node: NodeId = "r1/core/a".parse().unwrap();
         let mut lease_revoker = LeaseRevoker::of_node(node.clone(), MINE, timing());
         seen(
@@ -184,6 +185,6 @@ mod tests {
             vec![core("a", 9, 3, false), core("a", 1, 5, true), core("b", 3, 7, false)],
             0,
         );
-        assert_eq!(lease_revoker.next(), None, "nobody is left to wait for");
+        assert_eq!(lease_revoker.next(), None, "no lease is left to wait for");
     }
 }

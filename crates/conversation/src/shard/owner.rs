@@ -1,16 +1,17 @@
-//! The owner in its term: it appends in consecutive slots, several in flight, and knows what may be
-//! acknowledged.
+//! The state machine of a shard owner during its term. It appends frames to consecutive slots, with
+//! several in flight, and determines which slots may be acknowledged.
 //!
-//! A slot may be acknowledged when it and all slots before it are durable, **and** a check made
-//! after that confirmed the term ([`AckBy`]): a read of the fence, or of the clock against the
-//! timed lease, or both. One check may cover many slots. A newer epoch in the fence ends the term;
-//! this owner then never acknowledges what it had not acknowledged before.
+//! A slot may be acknowledged once it and all earlier slots are durable, **and** a check made after
+//! that has confirmed the term ([`AckBy`]). The check is a read of the fence, a comparison of the
+//! clock with the timed lease, or both. One check can cover many slots. A newer epoch in the fence
+//! ends the term, after which this owner acknowledges nothing further.
 //!
-//! The driver: for every frame, [`Owner::next_slot`] -> encode -> [`Owner::append`] -> write the
-//! row; after each outcome [`Owner::on_append`]. Whenever [`Owner::start_fence_read`] gives a
-//! ticket, it reads the fence, then calls [`Owner::on_fence`]. Whenever [`Owner::start_clock_read`]
-//! gives one, it reads the clock, then calls [`Owner::on_clock`]. It answers the slots that these
-//! return, in order. A driver whose lease has run out renews it and asks for another ticket.
+//! For every frame, the driver calls [`Owner::next_slot`], encodes the frame, calls
+//! [`Owner::append`], writes the row, and reports each outcome to [`Owner::on_append`]. Whenever
+//! [`Owner::start_fence_read`] returns a ticket, the driver reads the fence and calls
+//! [`Owner::on_fence`]. Whenever [`Owner::start_clock_read`] returns a ticket, it reads the clock
+//! and calls [`Owner::on_clock`]. It acknowledges the slots that these return, in order. If the
+//! lease has expired, the driver renews it and requests another ticket.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -20,26 +21,26 @@ use wire::{Epoch, Position, Slot};
 
 use super::core_lease::Uptime;
 use super::lease::Nonce;
-use super::renewal::Hold;
+use super::renewal::LeaseGrant;
 use super::term::{AckBy, Term};
 use crate::log::LogRow;
 
-/// A fence read in progress. Only an owner makes one, so no read counts for more than was durable
-/// when it started.
+/// A ticket for a fence read in progress. Only an [`Owner`] can create one, so a read never covers
+/// more than was durable when it started.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[must_use = "read the fence, then hand this back with the answer"]
+#[must_use = "read the fence, then pass this ticket and the result to `on_fence`"]
 pub struct FenceRead {
     /// Everything before this slot was durable when the read was started.
     covers: Slot,
 }
 
-/// A clock read. Only an owner makes one, so no reading counts for more than was durable before it
-/// (L3).
+/// A ticket for a clock read. Only an [`Owner`] can create one, so a reading never covers more than
+/// was durable before it was taken (L3).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[must_use = "read the clock, then hand this back with the reading"]
+#[must_use = "read the clock, then pass this ticket and the reading to `on_clock`"]
 pub struct ClockRead {
-    /// Everything before this slot was durable, and confirmed by the fence where the term needs
-    /// that.
+    /// Everything before this slot was durable and, if the term requires it, confirmed by the
+    /// fence.
     covers: Slot,
 }
 
@@ -48,16 +49,17 @@ pub struct ClockRead {
 pub enum Appended {
     /// Written at the quorum of the durability class.
     Durable,
-    /// Failed or timed out: the row may or may not be there, now or later.
+    /// The write failed or timed out. The row may have been written, or may still be written later.
     Unknown,
 }
 
-/// A newer epoch is in the fence, or the driver gave the term up. Nothing more is ever
-/// acknowledged; only the next owner can say what became of the frames in flight.
+/// The error returned once the term has ended, because the fence holds a newer epoch or the driver
+/// gave up the term. Nothing more is acknowledged. Only the next owner can determine the outcome of
+/// the frames in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[error("the term has ended: {}", fence.map_or("given up".into(), |epoch| format!("epoch {} is in the fence", epoch.0)))]
 pub struct Stopped {
-    /// The epoch in the fence; none when the driver gave the term up.
+    /// The epoch in the fence, or `None` if the driver gave up the term.
     pub fence: Option<Epoch>,
 }
 
@@ -66,14 +68,14 @@ pub struct Owner {
     epoch: Epoch,
     ack_by: AckBy,
     incarnation: Option<Nonce>,
-    /// Everything before it may be acknowledged.
+    /// Everything before this slot may be acknowledged.
     acked: Slot,
-    /// Everything before it is confirmed by the fence. Not less than `acked`, except in a term that
-    /// does not ask the fence.
+    /// Everything before this slot is confirmed by the fence. It is at least `acked`, unless the
+    /// term acknowledges without reading the fence.
     fenced: Slot,
     /// One entry for each slot from `acked` on.
     in_flight: VecDeque<InFlight>,
-    /// What the furthest fence read in progress covers; `fenced` when there is none.
+    /// The highest slot covered by a fence read in progress, or `fenced` if there is none.
     reading: Slot,
     stopped: Option<Stopped>,
 }
@@ -85,7 +87,7 @@ struct InFlight {
 }
 
 impl Owner {
-    /// Starts a term whose tail is projected.
+    /// Starts serving a term. The term's tail must already be projected.
     #[must_use]
     pub fn new(term: &Term) -> Self {
         Self {
@@ -110,45 +112,49 @@ impl Owner {
         self.ack_by
     }
 
-    /// The timed lease under which the term was claimed.
+    /// Returns the incarnation under whose timed lease the term was claimed.
     #[must_use]
     pub fn incarnation(&self) -> Option<Nonce> {
         self.incarnation
     }
 
-    /// The slot that the next frame gets.
+    /// Returns the slot for the next frame.
     #[must_use]
     pub fn next_slot(&self) -> Slot {
         Slot(self.acked.0 + self.in_flight.len() as u64)
     }
 
-    /// Frames appended and not yet acknowledged. The driver bounds them.
+    /// Returns the number of frames appended but not yet acknowledged. The driver must limit this
+    /// number.
     #[must_use]
     pub fn in_flight(&self) -> usize {
         self.in_flight.len()
     }
 
-    /// The committed mark to publish: everything before it is acknowledged.
+    /// Returns the committed mark to publish. Everything before it is acknowledged.
     #[must_use]
     pub fn committed(&self) -> Position {
         Position { epoch: self.epoch, slot: self.acked }
     }
 
-    /// Why the term has ended, if it has.
+    /// Returns the reason why the term has ended, if it has.
     #[must_use]
     pub fn stopped(&self) -> Option<Stopped> {
         self.stopped
     }
 
-    /// Ends the term from inside (drain, shutdown): nothing more is acknowledged. To end it
-    /// cleanly, append no more and wait until [`Owner::in_flight`] is 0 first.
+    /// Ends the term voluntarily, for a drain or shutdown. Nothing more is acknowledged. For a
+    /// graceful stop, first stop appending and wait until [`Owner::in_flight`] is 0.
     pub fn stop(&mut self) {
         self.stopped.get_or_insert(Stopped { fence: None });
     }
 
-    /// Releases the shard (L6): stops for ever, and returns the end of the log to record with
-    /// [`Lease::released_at`](super::Lease::released_at), **whatever the outcome of that write**.
-    /// None while anything is in flight: append no more, and acknowledge that first.
+    /// Releases the shard (L6) and returns the end of the log, to be recorded with
+    /// [`Lease::released_at`](super::Lease::released_at). The owner stops permanently, **regardless
+    /// of the outcome of that write**.
+    ///
+    /// Returns `None` if the owner has already stopped or frames are in flight. In the latter case,
+    /// stop appending and acknowledge those frames first.
     pub fn release(&mut self) -> Option<Slot> {
         if self.stopped.is_some() || !self.in_flight.is_empty() {
             return None;
@@ -157,10 +163,10 @@ impl Owner {
         Some(self.acked)
     }
 
-    /// Gives the frame the next slot and returns the row to write.
+    /// Assigns the next slot to a frame and returns the row to write.
     ///
     /// # Errors
-    /// When the term has ended. Write nothing.
+    /// Fails if the term has ended. The driver must not write the frame.
     pub fn append(&mut self, frame: Bytes) -> Result<LogRow, Stopped> {
         self.check()?;
         let at = Position { epoch: self.epoch, slot: self.next_slot() };
@@ -168,15 +174,15 @@ impl Owner {
         Ok(LogRow { at, frame })
     }
 
-    /// Takes the outcome of writing the row of `slot`. When it is unknown, returns the row to write
-    /// again: the same frame in the same slot, until the outcome is known or the term has ended.
+    /// Handles the outcome of writing the row for `slot`. If the outcome is unknown, returns the
+    /// row to write again. The same frame is retried in the same slot until the outcome is known or
+    /// the term ends.
     ///
     /// # Errors
-    /// When the term has ended. Write nothing again.
+    /// Fails if the term has ended. The driver must not retry the write.
     pub fn on_append(&mut self, slot: Slot, outcome: Appended) -> Result<Option<LogRow>, Stopped> {
         self.check()?;
-        // A late second answer for an acknowledged slot, or for one never given out, changes
-        // nothing.
+        // Ignore a late result for a slot that is already acknowledged or was never assigned.
         let index = slot.0.checked_sub(self.acked.0).and_then(|index| usize::try_from(index).ok());
         let Some(entry) = index.and_then(|index| self.in_flight.get_mut(index)) else {
             return Ok(None);
@@ -194,8 +200,8 @@ impl Owner {
         }
     }
 
-    /// A fence read to start **now**, if it would cover more than those in progress. Several may be
-    /// in progress at once.
+    /// Returns a ticket for a fence read to start **now**, if it would cover more slots than the
+    /// reads in progress. Several reads may be in progress at once.
     #[must_use]
     pub fn start_fence_read(&mut self) -> Option<FenceRead> {
         if self.stopped.is_some() {
@@ -209,11 +215,13 @@ impl Owner {
         Some(FenceRead { covers })
     }
 
-    /// Takes the answer to a fence read (none: it failed, start another). Returns the slots that
-    /// may now be acknowledged, in order, each exactly once.
+    /// Handles the result of a fence read. `fence` is `None` if the read failed, in which case the
+    /// driver starts another. Returns the slots that may now be acknowledged, in order and each
+    /// exactly once.
     ///
     /// # Errors
-    /// When a newer epoch is in the fence, or the term had ended before. Acknowledge nothing more.
+    /// Fails if the fence holds a newer epoch or the term has already ended. The driver must
+    /// acknowledge nothing more.
     pub fn on_fence(
         &mut self,
         read: FenceRead,
@@ -221,7 +229,7 @@ impl Owner {
     ) -> Result<Range<u64>, Stopped> {
         self.on_idle_fence(fence)?;
         if fence.is_none() {
-            // Other reads in progress still count. At worst, one more is started than needed.
+            // Other reads in progress remain valid. At worst, this starts one unnecessary read.
             self.reading = self.fenced;
         } else {
             self.fenced = self.fenced.max(read.covers);
@@ -234,8 +242,8 @@ impl Owner {
         })
     }
 
-    /// A clock read to make **now**, if the term acknowledges by its lease and something could be
-    /// acknowledged.
+    /// Returns a ticket for a clock read to perform **now**, if the term acknowledges under a timed
+    /// lease and there are slots to acknowledge.
     #[must_use]
     pub fn start_clock_read(&self) -> Option<ClockRead> {
         let covers = match self.ack_by {
@@ -246,17 +254,17 @@ impl Owner {
         (self.stopped.is_none() && covers > self.acked).then_some(ClockRead { covers })
     }
 
-    /// Takes the reading, and what the timed lease of this process allows as known then. Returns
-    /// the slots that may now be acknowledged, in order, each exactly once. None when the lease has
-    /// run out: renew it and start again.
+    /// Handles a clock reading, given the process's lease grant at that time. Returns the slots
+    /// that may now be acknowledged, in order and each exactly once. The range is empty if the
+    /// lease has expired, in which case the driver renews it and starts another read.
     ///
     /// # Errors
-    /// When the term had ended before. Acknowledge nothing more.
+    /// Fails if the term has already ended. The driver must acknowledge nothing more.
     pub fn on_clock(
         &mut self,
         read: ClockRead,
         now: Uptime,
-        hold: Option<Hold>,
+        hold: Option<LeaseGrant>,
     ) -> Result<Range<u64>, Stopped> {
         self.check()?;
         let holds =
@@ -278,11 +286,11 @@ impl Owner {
         from.0..self.acked.0
     }
 
-    /// Takes a fence that was read while nothing waited for it (none: the read failed). So an owner
-    /// without work learns that its term is over.
+    /// Handles a fence read that no slot was waiting for, which lets an idle owner detect the end
+    /// of its term. `fence` is `None` if the read failed.
     ///
     /// # Errors
-    /// When a newer epoch is in the fence, or the term had ended before.
+    /// Fails if the fence holds a newer epoch or the term has already ended.
     pub fn on_idle_fence(&mut self, fence: Option<Epoch>) -> Result<(), Stopped> {
         self.check()?;
         match fence {
@@ -333,8 +341,8 @@ mod tests {
         Uptime(Duration::from_millis(ms))
     }
 
-    fn hold(until_ms: u64) -> Option<Hold> {
-        Some(Hold { incarnation: LIFE, until: at(until_ms) })
+    fn hold(until_ms: u64) -> Option<LeaseGrant> {
+        Some(LeaseGrant { incarnation: LIFE, until: at(until_ms) })
     }
 
     fn append(owner: &mut Owner, frame: &'static str) -> Slot {
@@ -377,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hole_holds_back_what_is_behind_it() {
+    fn a_gap_delays_the_acknowledgement_of_later_slots() {
         let mut owner = owner(0);
         for frame in ["a", "b", "c"] {
             append(&mut owner, frame);
@@ -391,13 +399,13 @@ mod tests {
     }
 
     #[test]
-    fn several_fence_reads_may_be_under_way_and_end_in_any_order() {
+    fn concurrent_fence_reads_may_complete_in_any_order() {
         let mut owner = owner(0);
         let first = append(&mut owner, "a");
         let second = append(&mut owner, "b");
         durable(&mut owner, first);
         let early = owner.start_fence_read().unwrap();
-        assert_eq!(owner.start_fence_read(), None, "one is under way that covers as much");
+        assert_eq!(owner.start_fence_read(), None, "a read in progress already covers these slots");
         durable(&mut owner, second);
         let late = owner.start_fence_read().unwrap();
         assert_eq!(owner.on_fence(late, Some(Epoch(3))), Ok(0..2));
@@ -409,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_fence_read_is_started_again() {
+    fn a_failed_fence_read_is_retried() {
         let mut owner = owner(0);
         let slot = append(&mut owner, "a");
         durable(&mut owner, slot);
@@ -420,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_append_is_the_same_frame_in_the_same_slot_again() {
+    fn an_append_with_unknown_outcome_is_retried_with_the_same_frame_and_slot() {
         let mut owner = owner(0);
         let row = owner.append(Bytes::from_static(b"a")).unwrap();
         append(&mut owner, "b");
@@ -428,23 +436,23 @@ mod tests {
         assert_eq!(
             owner.on_append(row.at.slot, Appended::Unknown),
             Ok(Some(row.clone())),
-            "however often"
+            "every retry uses the same row"
         );
         durable(&mut owner, row.at.slot);
         assert_eq!(
             owner.on_append(row.at.slot, Appended::Unknown),
             Ok(None),
-            "an older attempt's end is no news"
+            "the late result of an earlier attempt is ignored"
         );
         assert_eq!(
             owner.on_append(Slot(99), Appended::Durable),
             Ok(None),
-            "a slot never given out is nothing"
+            "an unassigned slot is ignored"
         );
     }
 
     #[test]
-    fn a_newer_epoch_in_the_fence_ends_the_term_for_ever() {
+    fn a_newer_epoch_in_the_fence_ends_the_term_permanently() {
         let mut owner = owner(0);
         let first = append(&mut owner, "a");
         let second = append(&mut owner, "b");
@@ -457,7 +465,7 @@ mod tests {
         assert_eq!(
             owner.on_fence(good, Some(Epoch(3))),
             Err(stopped),
-            "not even what another read would have allowed"
+            "an earlier successful read no longer acknowledges anything"
         );
         assert_eq!(owner.append(Bytes::new()), Err(stopped));
         assert_eq!(owner.on_append(first, Appended::Unknown), Err(stopped));
@@ -468,17 +476,17 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_without_work_learns_that_its_term_is_over() {
+    fn an_idle_owner_detects_the_end_of_its_term() {
         let mut owner = owner(0);
         assert_eq!(owner.on_idle_fence(Some(Epoch(3))), Ok(()));
-        assert_eq!(owner.on_idle_fence(None), Ok(()), "not knowing is no reason to stop");
+        assert_eq!(owner.on_idle_fence(None), Ok(()), "a failed read does not end the term");
         let stopped = Stopped { fence: Some(Epoch(5)) };
         assert_eq!(owner.on_idle_fence(Some(Epoch(5))), Err(stopped));
         assert_eq!(owner.append(Bytes::new()), Err(stopped));
     }
 
     #[test]
-    fn an_owner_that_gives_up_acknowledges_nothing_more() {
+    fn a_stopped_owner_acknowledges_nothing_more() {
         let mut owner = owner(0);
         let slot = append(&mut owner, "a");
         durable(&mut owner, slot);
@@ -488,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn by_lease_what_was_durable_before_the_clock_was_read_is_acknowledged_while_it_holds() {
+    fn in_lease_mode_slots_durable_before_the_clock_read_are_acknowledged_until_expiry() {
         let mut owner = owner_by(AckBy::Lease, 0);
         assert_eq!(owner.start_clock_read(), None);
         for frame in ["a", "b", "c"] {
@@ -505,7 +513,7 @@ mod tests {
         );
         assert_eq!(owner.on_clock(read, at(99), hold(100)), Ok(1..1), "each slot once");
         let read = owner.start_clock_read().unwrap();
-        for late in [hold(100), None, Some(Hold { incarnation: Nonce(9), until: at(500) })] {
+        for late in [hold(100), None, Some(LeaseGrant { incarnation: Nonce(9), until: at(500) })] {
             assert_eq!(owner.on_clock(read.clone(), at(100), late), Ok(1..1));
         }
         let again = owner.start_clock_read().unwrap();
@@ -513,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn by_lease_the_fence_acknowledges_nothing_and_still_ends_the_term() {
+    fn in_lease_mode_the_fence_acknowledges_nothing_but_still_ends_the_term() {
         let mut owner = owner_by(AckBy::Lease, 0);
         let slot = append(&mut owner, "a");
         durable(&mut owner, slot);
@@ -526,7 +534,7 @@ mod tests {
     }
 
     #[test]
-    fn in_class_region_the_lease_is_asked_for_what_the_fence_has_confirmed() {
+    fn a_single_region_owner_checks_the_lease_for_slots_confirmed_by_the_fence() {
         let mut owner = owner_by(AckBy::FenceAndLease, 0);
         let first = append(&mut owner, "a");
         let second = append(&mut owner, "b");
@@ -539,7 +547,7 @@ mod tests {
         assert_eq!(
             owner.on_clock(clock, at(1), hold(100)),
             Ok(0..1),
-            "of the second slot the fence has said nothing"
+            "the fence has not confirmed the second slot"
         );
         let read = owner.start_fence_read().unwrap();
         assert_eq!(owner.on_fence(read, Some(Epoch(3))), Ok(1..1));
@@ -548,10 +556,10 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_that_lets_go_has_acknowledged_everything_and_acknowledges_nothing_more() {
+    fn a_release_requires_all_slots_to_be_acknowledged_and_ends_the_term() {
         let mut owner = owner_by(AckBy::Lease, 4);
         let slot = append(&mut owner, "a");
-        assert_eq!(owner.release(), None, "one is open");
+        assert_eq!(owner.release(), None, "a frame is still in flight");
         durable(&mut owner, slot);
         let read = owner.start_clock_read().unwrap();
         assert_eq!(owner.on_clock(read.clone(), at(1), hold(100)), Ok(4..5));

@@ -1,25 +1,25 @@
-//! Brings back what a lost region still holds, once that region can be reached again (R7). The
-//! owner of the shard does it.
+//! Recovers the rows stranded in a lost region once that region is reachable again (R7).
 //!
-//! One salvage covers one [`Fork`]. It runs beside the serving of the shard:
+//! The shard owner runs one salvage per [`Fork`], while it continues to serve the shard:
 //!
-//! 1. Raise the fence in the region left behind to the owner's epoch. An owner that still runs
-//!    there, on whatever clock, then acknowledges nothing that the next step does not see.
-//! 2. **Then** read the old rows there from the fork on, contiguous, by the starts as they were
-//!    before the fork.
-//! 3. Offer every change in them to its conversation
-//!    ([`recover`](crate::sequencer::Conversation::recover)), which appends what it lacks as an
-//!    ordinary change of the present term.
-//! 4. When all of that is acknowledged, close the fork, conditionally.
+//! 1. Raise the fence in the previous region to the owner's epoch. An owner still running there,
+//!    whatever its clock shows, can then acknowledge nothing that the next step would miss.
+//! 2. **Then** read the contiguous old rows in that region from the fork point on, validated by the
+//!    epoch starts from before the fork.
+//! 3. Pass every change in those rows to its conversation
+//!    ([`recover`](crate::sequencer::Conversation::recover)), which appends any missing change as
+//!    an ordinary change of the current term.
+//! 4. Once all of those appends are acknowledged, close the fork with a conditional write.
 //!
-//! A term that ends in the middle leaves the fork open, and the next owner starts over; dedupe then
-//! finds what was appended already. Where rows expire by themselves, their age in the log (the
-//! zone's `log_days`) and that of dedupe (30 days) limit how late a region may return (R9).
+//! If the term ends partway through, the fork stays open and the next owner starts over.
+//! Deduplication then skips the changes that were already appended. In stores where rows expire,
+//! the log retention (the zone's `log_days`) and the deduplication window (30 days) limit how late
+//! a region may return (R9).
 //!
-//! | operation | at |
+//! | operation | consistency level |
 //! |---|---|
-//! | `WriteFence`, `ReadOld` | LOCAL_QUORUM of the region left behind, home or not |
-//! | `Recover` | the present term: append, fence and lease as for any frame |
+//! | `WriteFence`, `ReadOld` | LOCAL_QUORUM in the previous region, whether or not it is the home region |
+//! | `Recover` | as for any frame of the current term: append, fence and lease |
 //! | `Close`, `ReadLease` | SERIAL, committed at QUORUM |
 
 use std::mem;
@@ -30,25 +30,25 @@ use super::lease::{Cas, Fork, Lease, Nonce};
 use super::tail::Tail;
 use crate::log::LogRow;
 
-/// What the driver does next.
+/// The next operation for the driver to perform.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Bring {
-    /// Quorum write of the fence, a max-register, in that region.
+pub enum SalvageOp {
+    /// Quorum write of the fence, a max-register, in `region`.
     WriteFence {
-        /// The region left behind.
+        /// The region that served the shard before the fork.
         region: RegionId,
         epoch: Epoch,
     },
-    /// Quorum read of the log in that region, all epochs, ordered by (slot, epoch).
+    /// Quorum read of the log in `region`, including all epochs, ordered by (slot, epoch).
     ReadOld {
-        /// The region left behind.
+        /// The region that served the shard before the fork.
         region: RegionId,
         from: Slot,
-        /// At most this many rows. Fewer mean that there are no more.
+        /// Maximum number of rows to return. A shorter page marks the end of the log.
         limit: usize,
     },
-    /// Offer the changes of these rows to their conversations, in this order. It is done only when
-    /// everything that came of them is acknowledged.
+    /// Recover the changes in these rows into their conversations, in order. The operation
+    /// completes only when all resulting changes are acknowledged.
     Recover {
         /// Stranded rows, in slot order.
         rows: Vec<LogRow>,
@@ -57,7 +57,7 @@ pub enum Bring {
     Close {
         /// The epoch at which the fork began.
         fork: Epoch,
-        /// Epoch and nonce of the present term must still be there.
+        /// The current term's epoch. The row must still hold this epoch and `nonce`.
         epoch: Epoch,
         nonce: Nonce,
     },
@@ -65,36 +65,37 @@ pub enum Bring {
     ReadLease,
 }
 
-/// The result of a [`Bring`].
+/// The result of a [`SalvageOp`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Brought {
-    /// Of [`Bring::WriteFence`]: written at quorum.
+pub enum SalvageResult {
+    /// Result of [`SalvageOp::WriteFence`]: the fence was written at quorum.
     Fenced,
-    /// Of [`Bring::ReadOld`].
+    /// Result of [`SalvageOp::ReadOld`].
     Old(Vec<LogRow>),
-    /// Of [`Bring::Recover`].
+    /// Result of [`SalvageOp::Recover`].
     Recovered,
-    /// Of [`Bring::Close`].
+    /// Result of [`SalvageOp::Close`].
     Cas(Cas),
-    /// Of [`Bring::ReadLease`].
+    /// Result of [`SalvageOp::ReadLease`].
     Lease(Lease),
-    /// Of any operation: it failed or timed out, and may or may not have happened. A lost region
-    /// usually does not answer; the driver chooses how long to wait.
+    /// The operation failed or timed out, and may or may not have taken effect. A lost region
+    /// usually does not respond, so the driver chooses the timeout.
     Unknown,
 }
 
-/// The salvage ended unfinished. The fork is open, and its rows are where they were.
+/// The error returned if a salvage ends before completion. The fork stays open and its rows are
+/// untouched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
-pub enum Unfinished {
-    /// Another core owns the shard, and salvages it.
-    #[error("another owns the shard, and goes on with the salvage: epoch {} is newer", epoch.0)]
+pub enum SalvageError {
+    /// Another core owns the shard and will continue the salvage.
+    #[error("another core owns the shard and will continue the salvage: epoch {} is newer", epoch.0)]
     Superseded { epoch: Epoch },
-    /// The driver answered a question that was not asked: a defect.
-    #[error("the answer does not belong to the question")]
-    Misled,
+    /// The driver passed a result that does not match the pending operation. This is a bug.
+    #[error("the result does not match the pending operation")]
+    UnexpectedResult,
 }
 
-/// The salvage of one fork, in one term.
+/// The state machine that salvages one fork during one term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Salvage {
     epoch: Epoch,
@@ -109,50 +110,51 @@ enum Step {
     Read(Tail),
     Recover {
         tail: Tail,
-        /// A later page could hold more.
+        /// Whether a later page may contain more rows.
         more: bool,
     },
     Close,
-    /// The fork may be closed.
+    /// The close may have been applied.
     ConfirmClose,
     Closed,
-    Ended(Unfinished),
+    Ended(SalvageError),
 }
 
 impl Salvage {
-    /// Starts the salvage of one of the forks of a term ([`Term::forks`](super::Term::forks)), in
-    /// that term.
+    /// Starts salvaging one of the current term's forks ([`Term::forks`](super::Term::forks)).
     #[must_use]
     pub fn new(epoch: Epoch, nonce: Nonce, fork: Fork) -> Self {
         Self { epoch, nonce, fork, step: Step::Fence }
     }
 
-    /// What to do next. None when the fork is closed, or the salvage has ended.
+    /// Returns the next operation, or `None` once the fork is closed or the salvage has failed.
     #[must_use]
-    pub fn next(&self) -> Option<Bring> {
+    pub fn next(&self) -> Option<SalvageOp> {
         let Self { epoch, nonce, .. } = *self;
         let region = self.fork.from;
         Some(match &self.step {
-            Step::Fence => Bring::WriteFence { region, epoch },
-            Step::Read(tail) => Bring::ReadOld { region, from: tail.end(), limit: tail.limit() },
-            Step::Recover { tail, .. } => Bring::Recover { rows: tail.rows().to_vec() },
-            Step::Close => Bring::Close { fork: self.fork.epoch, epoch, nonce },
-            Step::ConfirmClose => Bring::ReadLease,
+            Step::Fence => SalvageOp::WriteFence { region, epoch },
+            Step::Read(tail) => {
+                SalvageOp::ReadOld { region, from: tail.end(), limit: tail.limit() }
+            }
+            Step::Recover { tail, .. } => SalvageOp::Recover { rows: tail.rows().to_vec() },
+            Step::Close => SalvageOp::Close { fork: self.fork.epoch, epoch, nonce },
+            Step::ConfirmClose => SalvageOp::ReadLease,
             Step::Closed | Step::Ended(_) => return None,
         })
     }
 
-    /// Whether everything is back.
+    /// Returns whether all rows have been recovered and the fork is closed.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.step == Step::Closed
     }
 
-    /// Takes the result of what [`Salvage::next`] asked for.
+    /// Handles the result of the operation returned by [`Salvage::next`].
     ///
     /// # Errors
-    /// When the salvage has ended unfinished. It stays so.
-    pub fn on(&mut self, brought: Brought) -> Result<(), Unfinished> {
+    /// Fails if the salvage cannot be completed. The failure is permanent.
+    pub fn on(&mut self, brought: SalvageResult) -> Result<(), SalvageError> {
         let step = mem::replace(&mut self.step, Step::Fence);
         match self.step_after(step, brought) {
             Ok(step) => {
@@ -166,34 +168,37 @@ impl Salvage {
         }
     }
 
-    fn step_after(&self, step: Step, brought: Brought) -> Result<Step, Unfinished> {
+    fn step_after(&self, step: Step, brought: SalvageResult) -> Result<Step, SalvageError> {
         Ok(match (step, brought) {
-            (Step::Fence, Brought::Fenced) => Step::Read(Tail::new(self.fork.start)),
-            (Step::Read(mut tail), Brought::Old(page)) => {
+            (Step::Fence, SalvageResult::Fenced) => Step::Read(Tail::new(self.fork.start)),
+            (Step::Read(mut tail), SalvageResult::Old(page)) => {
                 let more = tail.extend(page, &self.fork.old);
                 match (tail.rows().is_empty(), more) {
                     (true, false) => Step::Close,
                     (true, true) => Step::Read(tail),
-                    // Page by page, so that no more than one page waits to be offered.
+                    // Recover each page before reading the next, so that at most one page is in
+                    // memory.
                     (false, more) => Step::Recover { tail, more },
                 }
             }
-            (Step::Recover { tail, more: true }, Brought::Recovered) => {
+            (Step::Recover { tail, more: true }, SalvageResult::Recovered) => {
                 Step::Read(Tail::new(tail.end()))
             }
-            (Step::Recover { more: false, .. }, Brought::Recovered) => Step::Close,
-            (Step::Close, Brought::Cas(Cas::Applied)) => Step::Closed,
-            (Step::Close, Brought::Cas(Cas::Refused) | Brought::Unknown) => Step::ConfirmClose,
-            (Step::ConfirmClose, Brought::Lease(lease)) => self.confirm(&lease)?,
+            (Step::Recover { more: false, .. }, SalvageResult::Recovered) => Step::Close,
+            (Step::Close, SalvageResult::Cas(Cas::Applied)) => Step::Closed,
+            (Step::Close, SalvageResult::Cas(Cas::Refused) | SalvageResult::Unknown) => {
+                Step::ConfirmClose
+            }
+            (Step::ConfirmClose, SalvageResult::Lease(lease)) => self.confirm(&lease)?,
             (step @ (Step::Closed | Step::Ended(_)), _) => step,
-            (step, Brought::Unknown) => step,
-            (_, _) => return Err(Unfinished::Misled),
+            (step, SalvageResult::Unknown) => step,
+            (_, _) => return Err(SalvageError::UnexpectedResult),
         })
     }
 
-    fn confirm(&self, lease: &Lease) -> Result<Step, Unfinished> {
+    fn confirm(&self, lease: &Lease) -> Result<Step, SalvageError> {
         if lease.epoch != self.epoch || lease.nonce != self.nonce {
-            return Err(Unfinished::Superseded { epoch: lease.epoch });
+            return Err(SalvageError::Superseded { epoch: lease.epoch });
         }
         let open = lease.forks.iter().any(|fork| fork.epoch == self.fork.epoch);
         Ok(if open { Step::Close } else { Step::Closed })
@@ -218,8 +223,8 @@ mod tests {
         }
     }
 
-    /// Home: epoch 1 from 0, epoch 2 from 6. Away: epoch 3 from 4, and a second owner there, epoch
-    /// 4 from 9.
+    /// Returns a lease with epoch 1 from slot 0 and epoch 2 from slot 6 in the home region,
+    /// followed by epoch 3 from slot 4 and epoch 4 (a second owner) from slot 9 in another region.
     fn lease() -> Lease {
         let lease = |lease: Lease, by: &str, nonce, start| {
             let by: NodeId = by.parse().unwrap();
@@ -234,75 +239,74 @@ mod tests {
         Salvage::new(Epoch(4), Nonce(4), lease().forks[0].clone())
     }
 
-    const CLOSE: Bring = Bring::Close { fork: Epoch(3), epoch: Epoch(4), nonce: Nonce(4) };
+    const CLOSE: SalvageOp = SalvageOp::Close { fork: Epoch(3), epoch: Epoch(4), nonce: Nonce(4) };
 
     #[test]
-    fn stranded_rows_are_read_behind_the_fence_by_the_old_starts_and_offered_before_the_fork_is_closed()
-     {
+    fn stranded_rows_are_read_after_fencing_and_recovered_before_the_fork_is_closed() {
         let mut salvage = salvage();
-        assert_eq!(salvage.next(), Some(Bring::WriteFence { region: HOME, epoch: Epoch(4) }));
-        salvage.on(Brought::Unknown).unwrap();
-        salvage.on(Brought::Fenced).unwrap();
+        assert_eq!(salvage.next(), Some(SalvageOp::WriteFence { region: HOME, epoch: Epoch(4) }));
+        salvage.on(SalvageResult::Unknown).unwrap();
+        salvage.on(SalvageResult::Fenced).unwrap();
         assert_eq!(
             salvage.next(),
-            Some(Bring::ReadOld { region: HOME, from: Slot(4), limit: TAIL_PAGE_ROWS })
+            Some(SalvageOp::ReadOld { region: HOME, from: Slot(4), limit: TAIL_PAGE_ROWS })
         );
-        // Replicated there meanwhile: rows of the terms after the fork. There is a hole at slot 8.
+        // Rows from the terms after the fork have since been replicated there. Slot 8 is missing.
         let rows =
             vec![row(1, 4), row(3, 4), row(1, 5), row(1, 6), row(2, 6), row(2, 7), row(2, 9)];
-        salvage.on(Brought::Old(rows)).unwrap();
+        salvage.on(SalvageResult::Old(rows)).unwrap();
         let stranded = vec![row(1, 4), row(1, 5), row(2, 6), row(2, 7)];
-        assert_eq!(salvage.next(), Some(Bring::Recover { rows: stranded }));
-        salvage.on(Brought::Recovered).unwrap();
+        assert_eq!(salvage.next(), Some(SalvageOp::Recover { rows: stranded }));
+        salvage.on(SalvageResult::Recovered).unwrap();
         assert_eq!(salvage.next(), Some(CLOSE));
         assert!(!salvage.is_closed());
-        salvage.on(Brought::Cas(Cas::Applied)).unwrap();
+        salvage.on(SalvageResult::Cas(Cas::Applied)).unwrap();
         assert!(salvage.is_closed() && salvage.next().is_none());
     }
 
     #[test]
-    fn a_fork_that_left_nothing_behind_is_closed_at_once() {
+    fn a_fork_without_stranded_rows_is_closed_immediately() {
         let mut salvage = salvage();
-        salvage.on(Brought::Fenced).unwrap();
-        salvage.on(Brought::Old(vec![row(3, 4)])).unwrap();
+        salvage.on(SalvageResult::Fenced).unwrap();
+        salvage.on(SalvageResult::Old(vec![row(3, 4)])).unwrap();
         assert_eq!(salvage.next(), Some(CLOSE));
     }
 
     #[test]
-    fn more_than_a_page_is_offered_page_by_page() {
+    fn stranded_rows_are_recovered_page_by_page() {
         let mut salvage = salvage();
-        salvage.on(Brought::Fenced).unwrap();
+        salvage.on(SalvageResult::Fenced).unwrap();
         let full = TAIL_PAGE_ROWS as u64;
         salvage
-            .on(Brought::Old(
+            .on(SalvageResult::Old(
                 [row(1, 4), row(1, 5)]
                     .into_iter()
                     .chain((6..4 + full).map(|slot| row(2, slot)))
                     .collect(),
             ))
             .unwrap();
-        let Some(Bring::Recover { rows }) = salvage.next() else { panic!("{salvage:?}") };
+        let Some(SalvageOp::Recover { rows }) = salvage.next() else { panic!("{salvage:?}") };
         assert_eq!(rows.len() as u64, full);
-        salvage.on(Brought::Recovered).unwrap();
+        salvage.on(SalvageResult::Recovered).unwrap();
         assert_eq!(
             salvage.next(),
-            Some(Bring::ReadOld { region: HOME, from: Slot(4 + full), limit: TAIL_PAGE_ROWS })
+            Some(SalvageOp::ReadOld { region: HOME, from: Slot(4 + full), limit: TAIL_PAGE_ROWS })
         );
-        salvage.on(Brought::Old(vec![])).unwrap();
+        salvage.on(SalvageResult::Old(vec![])).unwrap();
         assert_eq!(salvage.next(), Some(CLOSE));
     }
 
     #[test]
-    fn a_close_with_unknown_outcome_is_settled_by_reading_it() {
-        for first in [Brought::Unknown, Brought::Cas(Cas::Refused)] {
+    fn a_close_with_unknown_outcome_is_resolved_by_a_read() {
+        for first in [SalvageResult::Unknown, SalvageResult::Cas(Cas::Refused)] {
             let mut open = salvage();
-            open.on(Brought::Fenced).unwrap();
-            open.on(Brought::Old(vec![])).unwrap();
+            open.on(SalvageResult::Fenced).unwrap();
+            open.on(SalvageResult::Old(vec![])).unwrap();
             open.on(first).unwrap();
-            assert_eq!(open.next(), Some(Bring::ReadLease));
+            assert_eq!(open.next(), Some(SalvageOp::ReadLease));
             let mut closed = open.clone();
             closed
-                .on(Brought::Lease(lease().closed(Epoch(4), Nonce(4), Epoch(3)).unwrap()))
+                .on(SalvageResult::Lease(lease().closed(Epoch(4), Nonce(4), Epoch(3)).unwrap()))
                 .unwrap();
             assert!(closed.is_closed());
             let mut superseded = open.clone();
@@ -310,19 +314,19 @@ mod tests {
                 .claimed(Epoch(4), &"r2/core/1".parse().unwrap(), Nonce(9), FenceMode::Lease)
                 .unwrap();
             assert_eq!(
-                superseded.on(Brought::Lease(newer)),
-                Err(Unfinished::Superseded { epoch: Epoch(5) })
+                superseded.on(SalvageResult::Lease(newer)),
+                Err(SalvageError::Superseded { epoch: Epoch(5) })
             );
             assert!(superseded.next().is_none() && !superseded.is_closed());
-            open.on(Brought::Lease(lease())).unwrap();
+            open.on(SalvageResult::Lease(lease())).unwrap();
             assert_eq!(open.next(), Some(CLOSE), "again");
         }
     }
 
     #[test]
-    fn an_answer_to_another_question_is_a_defect_and_ends_it() {
+    fn a_mismatched_result_ends_the_state_machine_with_an_error() {
         let mut salvage = salvage();
-        assert_eq!(salvage.on(Brought::Recovered), Err(Unfinished::Misled));
+        assert_eq!(salvage.on(SalvageResult::Recovered), Err(SalvageError::UnexpectedResult));
         assert!(salvage.next().is_none());
     }
 }

@@ -1,14 +1,14 @@
-//! Part of the log, read from a slot on, page by page, and kept up to the first hole.
+//! Accumulates log rows page by page, from a given slot up to the first gap.
 
 use wire::Slot;
 
 use super::starts::Starts;
 use crate::log::LogRow;
 
-/// Rows of the first read. It grows only when one slot holds more rows than this.
+/// Initial page size in rows. It grows only if a single slot has more rows than fit in a page.
 pub(super) const TAIL_PAGE_ROWS: usize = 512;
 
-/// The rows kept so far.
+/// The contiguous valid rows read so far.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Tail {
     from: Slot,
@@ -21,12 +21,12 @@ impl Tail {
         Self { from, rows: Vec::new(), limit: TAIL_PAGE_ROWS }
     }
 
-    /// Where the tail begins.
+    /// Returns the first slot of the tail.
     pub(super) fn from(&self) -> Slot {
         self.from
     }
 
-    /// Where the tail ends, and where to read on.
+    /// Returns the slot after the last row, at which the next read starts.
     pub(super) fn end(&self) -> Slot {
         self.rows.last().map_or(self.from, |row| row.at.slot.next())
     }
@@ -43,8 +43,8 @@ impl Tail {
         self.rows
     }
 
-    /// Keeps the rows that continue the tail and count by these starts. Returns whether a later
-    /// page could hold more.
+    /// Appends the rows of `page` that continue the tail and are valid according to `starts`.
+    /// Returns whether a later page may contain more.
     pub(super) fn extend(&mut self, page: Vec<LogRow>, starts: &Starts) -> bool {
         let full = page.len() >= self.limit;
         let last = page.last().map(|row| row.at.slot);
@@ -54,8 +54,8 @@ impl Tail {
                 self.rows.push(row);
             }
         }
-        // A full page may have been cut inside its last slot, so only a hole before that slot is a
-        // hole.
+        // A full page may end partway through the rows of its last slot, so only a gap before that
+        // slot is conclusive.
         let more = full && last.is_some_and(|last| last <= self.end());
         if more && self.end() == before {
             self.limit *= 2;

@@ -1,30 +1,30 @@
-//! The claimant: from "this shard should be mine" to a term that may be served.
+//! The takeover state machine, by which a claimant acquires a term that it may serve.
 //!
-//! 0. If the previous owner acknowledges by a timed lease that our fence cannot reach, revoke the
-//!    lease ([`LeaseRevoker`], L4, R1).
-//! 1. Claim the next epoch, conditionally.
+//! 0. If the previous owner acknowledges under a timed lease and would not observe our fence,
+//!    revoke that lease ([`LeaseRevoker`], L4, R1).
+//! 1. Claim the next epoch with a conditional write.
 //! 2. Write the fence and wait for its quorum.
-//! 3. **Then** read the tail from the checkpoint. Keep contiguous rows of the epochs that own them;
-//!    stop at the first hole.
+//! 3. **Then** read the log tail from the checkpoint. Keep the contiguous rows whose epochs own
+//!    their slots, and stop at the first gap.
 //! 4. Rewrite every kept row at quorum.
-//! 5. Seal, conditionally: the end of the tail is where this term starts.
-//! 6. The driver projects the tail, loads heads and dedupe, and serves.
+//! 5. Seal with a conditional write, which records the end of the tail as the start of this term.
+//! 6. The driver projects the tail, loads heads and dedupe entries, and starts serving.
 //!
-//! Between 1 and 2 the lease row is read once more. Only after the claim can no older epoch seal,
-//! so only then are the starts final by which the tail is judged, and only then is it certain which
-//! region is left behind. Across regions that read, the fence and the read of the marks travel
-//! together: see [`Takeover::ahead`].
+//! The lease row is read again between steps 1 and 2. An older epoch can still seal until the claim
+//! is applied, so only then are the epoch starts that validate the tail final, and only then is the
+//! previous region certain. For multi-region shards, that read, the fence write and the read of the
+//! marks run concurrently; see [`Takeover::ahead`].
 //!
-//! **Single-region durability.** Inside the region of the last sealed term all of this happens at
-//! local quorums. A claimant in another region uses its own region's quorums, which do not meet
-//! those of the region it leaves. So it first revokes the leases of all cores there, reports what
-//! has not arrived as missing ([`Loss`]), and seals a fork, to be [salvaged](super::salvage). If
-//! the owner had released the shard, nothing is missing: the claimant waits for rows that are still
-//! on their way.
+//! **Single-region durability.** Within the region of the last sealed term, all of this uses local
+//! quorums. A claimant in another region uses its own region's quorums, which do not intersect
+//! those of the previous region. It therefore first revokes the leases of all cores there, reports
+//! unreplicated frames as missing ([`Loss`]), and seals a fork to be [salvaged](super::salvage). If
+//! the previous owner released the shard, nothing is missing: the claimant waits for the rows that
+//! are still replicating.
 //!
-//! Every step may be repeated, so a driver answers any failure with [`OpResult::Unknown`]. The
-//! machine repeats what is idempotent, and settles a conditional write by a serial read and its
-//! nonce.
+//! Every step can be retried, so the driver reports any failure as [`OpResult::Unknown`]. The state
+//! machine repeats idempotent operations, and resolves a conditional write with a serial read that
+//! checks the nonce.
 
 mod operations;
 
@@ -42,27 +42,27 @@ pub use operations::{Op, OpResult, TakeoverError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Claimant {
-    /// Drawn anew for every claim.
+    /// A random number generated for each claim.
     pub nonce: Nonce,
     pub region: RegionId,
     pub durability: Durability,
-    /// The fence mode of the term that is claimed. Without an incarnation it is
-    /// [`FenceMode::Read`].
+    /// The fence mode for the claimed term. Without an incarnation, [`FenceMode::Read`] is used
+    /// instead.
     pub fence_mode: FenceMode,
-    /// None when this process keeps no timed lease.
+    /// `None` if this process has no timed lease.
     pub incarnation: Option<Incarnation>,
 }
 
-/// The timed lease of the claimant's process, which is already registered.
+/// The already registered timed lease of the claimant's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Incarnation {
     pub nonce: Nonce,
-    /// The same for all leases of the zone.
+    /// The lease timing, which is the same throughout the zone.
     pub timing: Timing,
 }
 
 impl Claimant {
-    /// A claimant that trusts no clock.
+    /// Creates a claimant without a timed lease, which does not rely on clocks.
     #[must_use]
     pub fn untimed(nonce: Nonce, region: RegionId, durability: Durability) -> Self {
         Self { nonce, region, durability, fence_mode: FenceMode::Read, incarnation: None }
@@ -72,10 +72,11 @@ impl Claimant {
         if self.incarnation.is_some() { self.fence_mode } else { FenceMode::Read }
     }
 
-    /// The leases that must be revoked before a term can begin after this row's.
+    /// Returns a revoker for the leases that must be revoked before a term can follow the one in
+    /// `lease`, if any.
     fn lease_revoker(&self, lease: &Lease) -> Result<Option<LeaseRevoker>, TakeoverError> {
         if let Some(left) = lease.left_by(self.durability, self.region) {
-            // Claims made since the release do not matter: none of them was sealed.
+            // Claims made since the release are irrelevant, because none of them was sealed.
             if lease.released.is_some() {
                 return Ok(None);
             }
@@ -88,7 +89,7 @@ impl Claimant {
         }
         let by_lease_alone =
             self.durability == Durability::MultiRegion && lease.fence_mode == FenceMode::Lease;
-        // Another claim over a released term may seal before ours, and then acknowledge.
+        // Another claim made after the release may seal before our claim, and then acknowledge.
         let let_go = lease.released.is_some() && lease.sealed;
         match &lease.owner {
             Some(owner) if by_lease_alone && !let_go => {
@@ -102,7 +103,8 @@ impl Claimant {
 }
 
 impl Term {
-    /// The mark to publish when the term begins: everything before `start` is committed.
+    /// Returns the committed mark to publish when the term begins. Everything before `start` is
+    /// committed.
     #[must_use]
     pub fn committed(&self) -> Position {
         Position { epoch: self.epoch, slot: self.start }
@@ -119,78 +121,80 @@ pub struct Takeover {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Step {
     Look,
-    /// The previous owner may still acknowledge.
+    /// Revoking leases, because the previous owner may still acknowledge.
     Break {
         lease_revoker: LeaseRevoker,
-        then: Broken,
+        then: AfterRevocation,
     },
-    /// Claims over this epoch. `broken` is the region whose leases are all revoked.
+    /// Claiming the epoch after `observed`. `broken` is the region whose leases have all been
+    /// revoked.
     Claim {
         observed: Epoch,
         broken: Option<RegionId>,
     },
-    /// The claim may have been applied. Read who holds it and where older epochs started: until the
-    /// claim, the epoch before it could still seal and serve.
+    /// The claim may have been applied. Read the current claimant and the epoch starts, because the
+    /// previous epoch could still seal and serve until the claim.
     Confirm {
         observed: Epoch,
         broken: Option<RegionId>,
-        /// The store has said so.
+        /// Whether the store confirmed that the claim was applied.
         is_applied: bool,
     },
     Fence(Claimed),
     Marks(Claimed),
-    Tail(Claimed, Tail, Known),
-    Rewrite(Claimed, Tail, Known),
-    Seal(Claimed, Tail, Known),
+    Tail(Claimed, Tail, LogBounds),
+    Rewrite(Claimed, Tail, LogBounds),
+    Seal(Claimed, Tail, LogBounds),
     /// The seal may have been applied.
-    ConfirmSeal(Claimed, Tail, Known),
+    ConfirmSeal(Claimed, Tail, LogBounds),
     Finished(Term),
     Ended(TakeoverError),
 }
 
-/// What follows once the leases are revoked.
+/// The step that follows once the leases are revoked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Broken {
+enum AfterRevocation {
     Claim { observed: Epoch, broken: Option<RegionId> },
     Fence(Claimed),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Claimed {
-    /// The row of our claim. Until we seal, only a later claim changes it.
+    /// The lease row with our claim. Until we seal, only a later claim can change it.
     lease: Lease,
-    /// The region that is left behind, if the shard changes region.
+    /// The previous region, if the shard is changing region.
     left: Option<RegionId>,
 }
 
-/// What is known of the log before it is read.
+/// Bounds on the end of the log that are known before it is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Known {
-    /// The log reaches at least up to here.
+struct LogBounds {
+    /// The log must extend at least to this slot.
     end_min: Slot,
-    /// A mark says that the log was acknowledged up to here. What is missing of it is lost with the
-    /// region left behind.
+    /// The slot up to which the log was acknowledged, according to the committed mark. Any missing
+    /// rows before it were lost with the previous region.
     marked: Slot,
 }
 
 impl Takeover {
-    /// Starts with a read of the lease row.
+    /// Creates a takeover that starts by reading the lease row.
     #[must_use]
     pub fn new(claimant: Claimant) -> Self {
         Self { claimant, step: Step::Look }
     }
 
-    /// Starts from a lease row that the driver has just read. If the row is out of date, the claim
-    /// is refused and nothing else happens.
+    /// Creates a takeover from a lease row that the driver has just read. If the row is stale, the
+    /// claim is rejected without any other effect.
     ///
     /// # Errors
-    /// When the claim cannot succeed.
+    /// Fails if the claim cannot succeed.
     pub fn over(observed: &Lease, claimant: Claimant) -> Result<Self, TakeoverError> {
         let step = observe(&claimant, observed)?;
         Ok(Self { claimant, step })
     }
 
-    /// What to do next. None when the takeover has ended, in a [`Term`] or a [`TakeoverError`].
+    /// Returns the next operation, or `None` once the takeover has ended with a [`Term`] or a
+    /// [`TakeoverError`].
     #[must_use]
     pub fn next(&self) -> Option<Op> {
         let nonce = self.claimant.nonce;
@@ -211,12 +215,13 @@ impl Takeover {
         })
     }
 
-    /// What may be done at the same time as [`Takeover::next`]. A driver that does so keeps each
-    /// result until `next` asks for that very operation.
+    /// Returns the operations that may run concurrently with [`Takeover::next`]. A driver that runs
+    /// them must keep each result until `next` returns that same operation.
     ///
-    /// The fence and the marks need only that the claim is applied. Marks that are older than the
-    /// fence make the tail longer, never shorter. A single-region claimant learns only from the
-    /// lease row which marks count, and whether it must wait first.
+    /// Writing the fence and reading the marks require only that the claim is applied. Marks read
+    /// before the fence is written can make the tail longer, but never shorter. A single-region
+    /// claimant cannot run ahead, because only the lease row shows which marks apply and whether it
+    /// must wait first.
     #[must_use]
     pub fn ahead(&self) -> Vec<Op> {
         match (&self.step, self.claimant.durability) {
@@ -227,13 +232,13 @@ impl Takeover {
         }
     }
 
-    /// The epoch of the claim, once it is confirmed.
+    /// Returns the claimed epoch once the claim is confirmed.
     #[must_use]
     pub fn epoch(&self) -> Option<Epoch> {
         match &self.step {
             Step::Look | Step::Claim { .. } | Step::Confirm { .. } | Step::Ended(_) => None,
-            Step::Break { then: Broken::Claim { .. }, .. } => None,
-            Step::Break { then: Broken::Fence(claimed), .. }
+            Step::Break { then: AfterRevocation::Claim { .. }, .. } => None,
+            Step::Break { then: AfterRevocation::Fence(claimed), .. }
             | Step::Fence(claimed)
             | Step::Marks(claimed)
             | Step::Tail(claimed, ..)
@@ -244,7 +249,7 @@ impl Takeover {
         }
     }
 
-    /// The term, when the takeover has succeeded.
+    /// Returns the term if the takeover has succeeded.
     #[must_use]
     pub fn finished(self) -> Option<Term> {
         match self.step {
@@ -253,10 +258,10 @@ impl Takeover {
         }
     }
 
-    /// Takes the result of what [`Takeover::next`] asked for.
+    /// Handles the result of the operation returned by [`Takeover::next`].
     ///
     /// # Errors
-    /// When the takeover has failed. It stays failed.
+    /// Fails if the takeover cannot succeed. The failure is permanent.
     pub fn on(&mut self, done: OpResult) -> Result<(), TakeoverError> {
         match self.step_after(done) {
             Ok(step) => {
@@ -276,11 +281,15 @@ impl Takeover {
             (Step::Look, OpResult::Lease(lease)) => observe(&self.claimant, &lease)?,
             // The lease was renewed, so its holder is alive and may have released the shard since
             // we read the row. Start over from a fresh read.
-            (Step::Break { then: Broken::Claim { .. }, .. }, OpResult::Cas(Cas::Refused)) => {
-                Step::Look
-            }
-            // The same after the claim: a live holder may have claimed the shard over ours.
-            (Step::Break { then: Broken::Fence(claimed), .. }, OpResult::Cas(Cas::Refused)) => {
+            (
+                Step::Break { then: AfterRevocation::Claim { .. }, .. },
+                OpResult::Cas(Cas::Refused),
+            ) => Step::Look,
+            // Likewise after the claim: a live lease holder may have superseded our claim.
+            (
+                Step::Break { then: AfterRevocation::Fence(claimed), .. },
+                OpResult::Cas(Cas::Refused),
+            ) => {
                 let observed = Epoch(claimed.lease.epoch.0 - 1);
                 Step::Confirm { observed, broken: None, is_applied: false }
             }
@@ -292,7 +301,8 @@ impl Takeover {
                     then.step()
                 }
             }
-            // A refusal is looked at, too: our own earlier attempt may have caused it.
+            // Read the row after a rejection too, because an earlier attempt of ours may have
+            // caused it.
             (Step::Claim { observed, broken }, done @ (OpResult::Cas(_) | OpResult::Unknown)) => {
                 Step::Confirm { observed, broken, is_applied: done == OpResult::Cas(Cas::Applied) }
             }
@@ -328,9 +338,9 @@ impl Takeover {
                 self.confirm_seal(claimed, tail, known, &lease)?
             }
             (step @ (Step::Finished(_) | Step::Ended(_)), _) => step,
-            // Reads and idempotent writes are repeated.
+            // Reads and idempotent writes are retried.
             (step, OpResult::Unknown) => step,
-            (_, _) => return Err(TakeoverError::Misled),
+            (_, _) => return Err(TakeoverError::UnexpectedResult),
         })
     }
 
@@ -344,8 +354,8 @@ impl Takeover {
             return Err(TakeoverError::LeaseWentBack { seen: observed, found: lease.epoch });
         }
         if lease.epoch == observed {
-            // Not applied, or not yet: repeat the same attempt. If the first one lands meanwhile,
-            // this one is refused and the nonce is found.
+            // The claim has not been applied so far, so retry it. If the first attempt takes effect
+            // in the meantime, the retry is rejected and the next read finds our nonce.
             return Ok(Step::Claim { observed, broken });
         }
         if lease.epoch > observed.next() || lease.nonce != self.claimant.nonce {
@@ -354,8 +364,8 @@ impl Takeover {
         let left = lease
             .left_by(self.claimant.durability, self.claimant.region)
             .map(|acting| acting.region);
-        // The epoch we observed may have sealed before our claim. It may so have moved the shard to
-        // a region whose leases are not revoked, or taken back a release. Make that good before
+        // The observed epoch may have sealed before our claim. That may have moved the shard to a
+        // region whose leases are not revoked, or cancelled a release. Revoke those leases before
         // reading the log.
         let lease_revoker = if left.is_none() || left == broken {
             None
@@ -364,7 +374,9 @@ impl Takeover {
         };
         let claimed = Claimed { lease, left };
         Ok(match lease_revoker {
-            Some(lease_revoker) => Step::Break { lease_revoker, then: Broken::Fence(claimed) },
+            Some(lease_revoker) => {
+                Step::Break { lease_revoker, then: AfterRevocation::Fence(claimed) }
+            }
             None => Step::Fence(claimed),
         })
     }
@@ -373,7 +385,7 @@ impl Takeover {
         &self,
         claimed: Claimed,
         tail: Tail,
-        known: Known,
+        known: LogBounds,
         lease: &Lease,
     ) -> Result<Step, TakeoverError> {
         let epoch = claimed.lease.epoch;
@@ -393,14 +405,14 @@ impl Takeover {
         }
     }
 
-    fn serve(&self, claimed: Claimed, tail: Tail, known: Known) -> Result<Step, TakeoverError> {
+    fn serve(&self, claimed: Claimed, tail: Tail, known: LogBounds) -> Result<Step, TakeoverError> {
         let Claimant { nonce, durability, .. } = self.claimant;
         let (epoch, start) = (claimed.lease.epoch, tail.end());
         let fork = claimed.lease.fork_at(durability, start);
         let sealed = claimed
             .lease
             .sealed_at(durability, epoch, nonce, start)
-            .ok_or(TakeoverError::Misled)?;
+            .ok_or(TakeoverError::UnexpectedResult)?;
         Ok(Step::Finished(Term {
             epoch,
             nonce,
@@ -425,13 +437,13 @@ fn observe(claimant: &Claimant, lease: &Lease) -> Result<Step, TakeoverError> {
         Some(lease_revoker) => {
             let broken =
                 lease.left_by(claimant.durability, claimant.region).map(|acting| acting.region);
-            Step::Break { lease_revoker, then: Broken::Claim { observed, broken } }
+            Step::Break { lease_revoker, then: AfterRevocation::Claim { observed, broken } }
         }
         None => Step::Claim { observed, broken: None },
     })
 }
 
-impl Broken {
+impl AfterRevocation {
     fn step(self) -> Step {
         match self {
             Self::Claim { observed, broken } => Step::Claim { observed, broken },
@@ -441,25 +453,30 @@ impl Broken {
 }
 
 impl Claimed {
-    /// The first slot to read, and what is known of the log.
-    fn known(&self, checkpoint: Option<Position>, committed: Option<Position>) -> (Slot, Known) {
+    /// Returns the first slot to read and the known bounds of the log.
+    fn known(
+        &self,
+        checkpoint: Option<Position>,
+        committed: Option<Position>,
+    ) -> (Slot, LogBounds) {
         let starts = &self.lease.starts;
         let held = |mark: Option<Position>| mark.map_or(Slot(0), |mark| starts.bound(mark));
         let released = self.lease.released.unwrap_or_default();
         let marked = held(committed);
-        // Inside the region, the start of the last sealed epoch counts as a mark, too: everything
-        // before it was rewritten here.
+        // Within the same region, the start of the last sealed epoch is also a lower bound, because
+        // everything before it was rewritten here.
         let sealed = starts.last().map_or(Slot(0), |(_, start)| start);
         let end_min = if self.left.is_some() { released } else { released.max(marked).max(sealed) };
-        (held(checkpoint), Known { end_min, marked })
+        (held(checkpoint), LogBounds { end_min, marked })
     }
 
-    /// The tail ends before the slot that it must reach.
-    fn wait_or_refuse(self, tail: &Tail, known: Known) -> Result<Step, TakeoverError> {
+    /// Handles a tail that ends before the slot that the log must reach.
+    fn wait_or_refuse(self, tail: &Tail, known: LogBounds) -> Result<Step, TakeoverError> {
         if self.left.is_none() {
             return Err(TakeoverError::LogTruncated { end: tail.end(), committed: known.end_min });
         }
-        // The rows arrive, or the follower rebuilds them and moves its mark past them.
+        // Retry until the rows are replicated, or the follower rebuilds them and advances its mark
+        // past them.
         Ok(Step::Marks(self))
     }
 }

@@ -1,5 +1,5 @@
-//! The outcome of a takeover: the right to write a shard's log, and what each acknowledgement
-//! needs.
+//! The result of a takeover: the right to write a shard's log, and the checks required for each
+//! acknowledgement.
 
 use wire::{Durability, Epoch, RegionId, Slot};
 
@@ -14,7 +14,7 @@ pub struct Term {
     /// The nonce of the claim.
     pub nonce: Nonce,
     pub start: Slot,
-    /// Starts of all sealed epochs, this one included.
+    /// The starts of all sealed epochs, including this one.
     pub starts: Starts,
     /// Everything before this slot is projected.
     pub checkpoint: Slot,
@@ -22,34 +22,37 @@ pub struct Term {
     /// before it serves.
     pub tail: Vec<LogRow>,
     pub ack_by: AckBy,
-    /// The timed lease under which the term was claimed. No other lease counts for it.
+    /// The incarnation under whose timed lease the term was claimed. No other lease is valid for
+    /// the term.
     pub incarnation: Option<Nonce>,
-    /// What this takeover may have left behind in another region.
+    /// The data that this takeover may have left behind in another region.
     pub loss: Option<Loss>,
-    /// Forks to salvage while the shard is served, oldest first, this takeover's own included.
+    /// Forks to salvage while the shard is served, oldest first, including any created by this
+    /// takeover.
     pub forks: Vec<Fork>,
 }
 
-/// What may be missing after a takeover that left a region behind.
+/// The possible data loss after a takeover that moved a shard to another region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Loss {
-    /// The region that still holds it.
+    /// The region that still holds the missing frames.
     pub from: RegionId,
-    /// A lower bound on the acknowledged frames that are missing (R3). The age of the mark behind
-    /// this number limits how many more there may be.
+    /// A lower bound on the number of missing acknowledged frames (R3). It is derived from the
+    /// committed mark, whose age limits how many more may be missing.
     pub frames_min: u64,
 }
 
-/// What must confirm that the term still holds before anything is acknowledged in it.
+/// The check that must confirm that a term is still current before anything is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AckBy {
     /// A read of the fence at the quorum of the durability class.
     Fence,
-    /// The clock and the timed lease (L3). The fence is read as well, for an owner that is idle or
-    /// whose clock is wrong.
+    /// A comparison of the clock with the timed lease (L3). The fence is still read, in case the
+    /// owner is idle or its clock is wrong.
     Lease,
-    /// The fence at the region's own quorum, against claimants inside the region; then the lease,
-    /// against claimants of other regions, whose fence is invisible here (R1).
+    /// A read of the fence at the region's local quorum, which detects claimants in the same
+    /// region, followed by the lease check, which protects against claimants in other regions whose
+    /// fence is not visible here (R1).
     FenceAndLease,
 }
 

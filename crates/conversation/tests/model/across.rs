@@ -1,15 +1,20 @@
-//! Class `region` across two regions: rules R1-R8, each of them needed.
+//! Model checks of single-region durability across two regions. They show that rules R1-R8 are
+//! sufficient, and that each is necessary.
 //!
-//! The races that are closed here: two claimers of two regions; a second takeover in the middle of
-//! the first, across; a zombie of a lost region on a good and on a bad clock; a dedupe row that
-//! arrives before its log row; a term that seals between the look at the lease row and the claim; a
-//! release and a claim over it; an owner that dies in the middle of a salvage.
+//! The races covered are:
+//! - two claimants in different regions;
+//! - a second cross-region takeover during the first;
+//! - a zombie owner in a lost region, with a good or a bad clock;
+//! - a dedupe row that arrives before its log row;
+//! - a term that seals between a claimant's read of the lease row and its claim;
+//! - a release that races with a claim;
+//! - an owner that crashes during a salvage.
 
 use std::time::Instant;
 
 use crate::regions::{Bounds, Mutant, World};
 use crate::search::{self, Outcome};
-use crate::{full, seed, told};
+use crate::{format_trace, full, seed};
 
 const HOME: usize = 0;
 const AWAY: usize = 1;
@@ -42,9 +47,9 @@ fn holds(bounds: Bounds) {
         begun.elapsed().as_secs_f32()
     );
     if let Some(violation) = violation {
-        panic!("{}\n{}", violation.what, told(&violation.trace));
+        panic!("{}\n{}", violation.what, format_trace(&violation.trace));
     }
-    assert!(goals > 0, "nothing of interest was reached");
+    assert!(goals > 0, "no goal state was reached");
 }
 
 fn fails(mutant: Mutant, bounds: Bounds) {
@@ -56,54 +61,54 @@ fn fails(mutant: Mutant, bounds: Bounds) {
     println!(
         "{mutant:?}: caught in {steps} steps ({states} states): {}\n{}",
         violation.what,
-        told(&violation.trace)
+        format_trace(&violation.trace)
     );
 }
 
 #[test]
-fn a_takeover_across_regions_and_its_salvage_hold() {
+fn a_cross_region_takeover_and_its_salvage_are_safe() {
     holds(bounds(2, 1, &[HOME, AWAY]));
     holds(bounds(4, 2, &[HOME, AWAY]));
 }
 
 #[test]
-fn a_second_takeover_in_the_middle_of_the_first_holds() {
+fn a_second_takeover_during_the_first_is_safe() {
     holds(bounds(2, 1, &[HOME, AWAY, AWAY]));
     holds(bounds(2, 1, &[HOME, HOME, AWAY]));
 }
 
 #[test]
-fn there_and_back_again_holds() {
+fn failover_and_failback_are_safe() {
     holds(bounds(3, 1, &[HOME, AWAY, HOME]));
 }
 
 #[test]
-fn with_a_bad_clock_everything_is_salvaged_still() {
+fn everything_is_salvaged_even_with_a_bad_clock() {
     holds(Bounds { bad_clock: true, ..bounds(3, 2, &[HOME, AWAY]) });
     holds(Bounds { bad_clock: true, ..bounds(2, 1, &[HOME, AWAY, AWAY]) });
 }
 
 #[test]
-fn a_planned_move_across_regions_holds() {
+fn a_planned_cross_region_handover_is_safe() {
     holds(Bounds { releases: true, ..bounds(3, 2, &[HOME, AWAY]) });
     holds(Bounds { releases: true, ..bounds(2, 1, &[HOME, AWAY, AWAY]) });
 }
 
 #[test]
-fn a_memory_of_sends_that_is_only_in_the_store_holds() {
+fn deduplicating_only_from_the_store_is_safe() {
     holds(Bounds { forgetful: true, ..bounds(3, 2, &[HOME, AWAY]) });
     holds(Bounds { forgetful: true, ..bounds(3, 1, &[HOME, AWAY, AWAY]) });
 }
 
 #[test]
-fn consumers_in_both_regions_hold() {
+fn consumers_in_either_region_are_safe() {
     for reader in [HOME, AWAY] {
         holds(Bounds { reader: Some(reader), ..bounds(3, 2, &[HOME, AWAY]) });
     }
 }
 
 #[test]
-fn across_regions_larger_bounds_hold_too() {
+fn cross_region_invariants_hold_with_larger_bounds() {
     if full() {
         holds(bounds(4, 2, &[HOME, AWAY, AWAY]));
         holds(bounds(2, 1, &[HOME, HOME, AWAY, AWAY]));
@@ -114,9 +119,9 @@ fn across_regions_larger_bounds_hold_too() {
     }
 }
 
-/// `HEARTH_SEED` walks again what failed.
+/// Set `HEARTH_SEED` to reproduce a failed walk.
 #[test]
-fn random_walks_across_regions_hold() {
+fn cross_region_invariants_hold_on_random_walks() {
     let seed = seed();
     let walks = if full() { 200_000 } else { 2_000 };
     let all = Bounds {
@@ -129,94 +134,94 @@ fn random_walks_across_regions_hold() {
         println!("HEARTH_SEED={seed}: {walks} walks, {bounds:?}");
         let (steps, goals, violation) = search::walk(&world(bounds, None), seed, walks);
         if let Some(violation) = violation {
-            panic!("{}\n{}", violation.what, told(&violation.trace));
+            panic!("{}\n{}", violation.what, format_trace(&violation.trace));
         }
-        println!("  {steps} steps, {goals} walks got through");
-        assert!(goals > 0, "nothing of interest was reached");
+        println!("  {steps} steps, {goals} walks reached a goal");
+        assert!(goals > 0, "no goal state was reached");
     }
 }
 
 #[test]
-fn a_claim_that_was_never_sealed_hides_the_region_that_is_left() {
+fn counting_an_unsealed_claim_hides_the_previous_region() {
     fails(Mutant::LastClaimedCounts, bounds(2, 1, &[HOME, AWAY, AWAY]));
 }
 
 #[test]
-fn an_owner_before_the_last_one_acknowledges_when_only_the_last_ones_lease_is_broken() {
+fn revoking_only_the_current_lease_lets_an_earlier_owner_acknowledge() {
     fails(Mutant::OnlyTheCurrentLeaseBroken, bounds(2, 1, &[HOME, HOME, AWAY]));
 }
 
 #[test]
-fn a_core_that_registers_between_the_list_and_the_look_at_the_epoch_is_missed() {
+fn listing_cores_before_reading_the_epoch_misses_a_new_core() {
     fails(Mutant::CoresListedBeforeTheEpoch, bounds(2, 1, &[HOME, HOME, AWAY]));
 }
 
 #[test]
-fn without_the_lease_the_region_that_is_left_acknowledges_what_is_void() {
+fn without_the_lease_check_the_old_region_acknowledges_void_rows() {
     fails(Mutant::NoLeaseCheck, bounds(2, 1, &[HOME, AWAY]));
 }
 
 #[test]
-fn without_the_fence_of_the_region_a_zombie_in_it_acknowledges_what_is_void() {
+fn without_the_regional_fence_a_local_zombie_acknowledges_void_rows() {
     fails(Mutant::NoLocalFence, bounds(2, 1, &[HOME, HOME]));
 }
 
 #[test]
-fn a_memory_of_sends_that_is_believed_loses_what_it_remembers() {
-    fails(Mutant::DedupeTableBelieved, bounds(2, 1, &[HOME, AWAY]));
+fn trusting_unvalidated_dedupe_rows_loses_messages() {
+    fails(Mutant::DedupeTableTrusted, bounds(2, 1, &[HOME, AWAY]));
 }
 
 #[test]
-fn a_memory_of_sends_stamped_by_the_clock_on_the_wall_appends_twice() {
+fn stamping_dedupe_rows_by_wall_clock_appends_twice() {
     fails(Mutant::WallClockStamps, Bounds { forgetful: true, ..bounds(3, 1, &[HOME, AWAY, AWAY]) });
 }
 
 #[test]
-fn a_salvage_that_does_not_look_for_duplicates_appends_twice() {
+fn a_salvage_without_deduplication_appends_twice() {
     fails(Mutant::NoDedupeInSalvage, bounds(3, 1, &[HOME, AWAY]));
 }
 
 #[test]
-fn a_region_that_is_not_fenced_acknowledges_behind_the_salvage_on_a_bad_clock() {
+fn an_unfenced_region_with_a_bad_clock_acknowledges_after_the_salvage() {
     fails(Mutant::OldRegionNotFenced, Bounds { bad_clock: true, ..bounds(2, 1, &[HOME, AWAY]) });
 }
 
 #[test]
-fn one_replica_of_the_region_that_was_left_does_not_show_all() {
+fn reading_one_replica_of_the_old_region_misses_rows() {
     fails(Mutant::OneReplicaRead, bounds(2, 1, &[HOME, AWAY]));
 }
 
 #[test]
-fn a_fork_closed_before_all_is_committed_is_lost_with_its_owner() {
+fn closing_a_fork_before_the_salvage_commits_loses_messages() {
     fails(Mutant::EarlyClose, bounds(2, 1, &[HOME, AWAY, AWAY]));
 }
 
 #[test]
-fn a_term_that_starts_at_the_mark_starts_behind_a_hole() {
+fn starting_a_term_at_the_committed_mark_leaves_a_hole() {
     fails(Mutant::SealAtTheMark, bounds(2, 1, &[HOME, AWAY]));
 }
 
 #[test]
-fn counting_rows_reports_as_missing_what_never_was_acknowledged() {
+fn counting_rows_reports_unacknowledged_frames_as_missing() {
     fails(Mutant::RowsCounted, bounds(2, 1, &[HOME, AWAY]));
 }
 
 #[test]
-fn a_mark_of_a_term_that_was_cut_reports_too_much() {
+fn the_mark_of_a_truncated_term_overstates_the_loss() {
     fails(Mutant::StaleMarkReported, bounds(3, 2, &[HOME, AWAY, HOME]));
 }
 
 #[test]
-fn a_claimant_who_ignores_the_released_end_cuts_what_was_acknowledged() {
+fn ignoring_the_released_end_truncates_acknowledged_rows() {
     fails(Mutant::ReleasedEndIgnored, Bounds { releases: true, ..bounds(2, 1, &[HOME, AWAY]) });
 }
 
 #[test]
-fn a_mark_without_its_epoch_lets_a_consumer_read_what_is_not_committed() {
+fn a_mark_without_its_epoch_lets_a_consumer_read_uncommitted_rows() {
     fails(Mutant::MarkBySlotAlone, Bounds { reader: Some(AWAY), ..bounds(2, 1, &[HOME, AWAY]) });
 }
 
 #[test]
-fn a_cursor_that_does_not_rewind_passes_what_counts() {
+fn a_cursor_that_does_not_rewind_skips_valid_rows() {
     fails(Mutant::NoRewind, Bounds { reader: Some(AWAY), ..bounds(2, 1, &[HOME, AWAY]) });
 }

@@ -1,8 +1,9 @@
-//! One message, and everything that may race for it, in every order: its edit, its deletion,
-//! reactions, the removal of its author, retries, a takeover, and a zombie that projects late.
+//! Explores every order of the operations that can race on one message: an edit, a deletion,
+//! reactions, the removal of its author, retries, a takeover, and a late projection by a zombie
+//! owner.
 //!
-//! The sequencer and the projections are those of production. After each step the rows must show
-//! what the acknowledged requests mean.
+//! The model runs the production sequencer and projections. After each step, the rows must reflect
+//! the acknowledged requests.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
@@ -20,7 +21,7 @@ use wire::{ClientMsgId, ConversationId, Epoch, Slot, TenantId, UserId};
 
 use crate::search::{Model, Step, search};
 
-/// Ann owns the group, and Bob has written the message.
+/// The racing requests. Ann owns the group, and Bob wrote the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Request {
     BobEdits,
@@ -28,30 +29,30 @@ enum Request {
     AnnRemovesBob,
     AnnReacts,
     CatReacts,
-    CatTakesBack,
+    CatRetracts,
 }
 
-use Request::{AnnDeletes, AnnReacts, AnnRemovesBob, BobEdits, CatReacts, CatTakesBack};
+use Request::{AnnDeletes, AnnReacts, AnnRemovesBob, BobEdits, CatReacts, CatRetracts};
 
 const REQUESTS: [Request; 6] =
-    [BobEdits, AnnDeletes, AnnRemovesBob, AnnReacts, CatReacts, CatTakesBack];
+    [BobEdits, AnnDeletes, AnnRemovesBob, AnnReacts, CatReacts, CatRetracts];
 
 #[derive(Clone, Copy, Debug)]
 enum Action {
-    /// For the first time, or again.
+    /// Sends a request or retries it.
     Ask(Request),
     Takeover,
-    /// The first owner writes the rows of this slot once more.
+    /// The first owner writes the rows of this slot again.
     ProjectLate(usize),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mutant {
-    /// The store keeps the row that came last, whatever its stamp.
+    /// The store keeps the row written last, regardless of its stamp.
     LastWriteWins,
-    /// A new owner does not read who has reacted.
+    /// A new owner does not load which users have reacted.
     ReactorsForgotten,
-    /// A new owner does not read what was acknowledged before.
+    /// A new owner does not load the dedupe rows of earlier requests.
     DedupeForgotten,
 }
 
@@ -66,7 +67,7 @@ struct State {
     acked: Vec<(Request, Epoch)>,
 }
 
-/// The rest follows from these, or is a cache.
+/// Hashes only some fields. The others are derived from these or are caches.
 impl Hash for State {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         (self.epoch, &self.acked).hash(hasher);
@@ -96,7 +97,7 @@ impl Request {
             }
             AnnReacts => ("ann", amend(react(true))),
             CatReacts => ("cat", amend(react(true))),
-            CatTakesBack => ("cat", amend(react(false))),
+            CatRetracts => ("cat", amend(react(false))),
         }
     }
 }
@@ -106,7 +107,7 @@ impl State {
         self.rows.values().filter_map(StampedRow::read::<T>)
     }
 
-    /// Its place among the acknowledged requests.
+    /// Returns the index of `request` among the acknowledged requests.
     fn place(&self, request: Request) -> Option<usize> {
         self.acked.iter().position(|(acked, _)| *acked == request)
     }
@@ -123,7 +124,7 @@ impl State {
         if message.is_deleted() != is_deleted || (message.draft.body == body) == is_deleted {
             return Err(format!("the row shows {message:?}"));
         }
-        let cat_reacts = self.place(CatReacts) > self.place(CatTakesBack);
+        let cat_reacts = self.place(CatReacts) > self.place(CatRetracts);
         let count: u32 = self.read::<ReactionRow>().map(|row| row.count).sum();
         if !is_deleted && count != u32::from(self.has(AnnReacts)) + u32::from(cat_reacts) {
             return Err(format!("the row counts {count} reactions"));
@@ -133,7 +134,7 @@ impl State {
 }
 
 impl Amendments {
-    /// As an owner does it: reads what it lacks, decides, commits, projects.
+    /// Handles a request like an owner: loads the missing rows, decides, commits and projects.
     fn ask(&self, state: &mut State, (by, command): (&str, UserCommand)) -> Decision {
         let actor = Actor { tenant: TenantId::new("demo").unwrap(), user: user(by), device: None };
         let command = Command::from(command);
@@ -183,7 +184,7 @@ impl Amendments {
                 match (self.ask(&mut state, request.command()), state.has(request), is_too_late) {
                     (Decision::Commit(_), false, false) => state.acked.push((request, state.epoch)),
                     (Decision::Already(_), true, _) | (Decision::Refuse(_), false, true) => {}
-                    (wrong, ..) => return Err(format!("it is answered with {wrong:?}")),
+                    (wrong, ..) => return Err(format!("unexpected decision {wrong:?}")),
                 }
             }
             Action::Takeover => {
@@ -231,7 +232,7 @@ impl Model for Amendments {
 }
 
 #[test]
-fn a_message_shows_what_was_acknowledged_in_every_order_of_its_changes() {
+fn a_message_reflects_its_acknowledged_changes_in_every_order() {
     let outcome = search(&Amendments(None), 100_000);
     println!("{} states", outcome.states);
     assert!(outcome.violation.is_none() && outcome.goals > 0, "{outcome:?}");

@@ -1,36 +1,39 @@
-//! The model of delivery at an edge: owners that come and go, a feed that loses changes, a region
-//! that is lost, and clients that read or do not. The edge runs the production rules.
+//! A model of delivery at an edge, with changing owners, a feed that drops changes, the loss of a
+//! region, and clients that may stop reading. The edge runs the production rules.
 //!
-//! **The owner** has the log. A region loss takes its last messages away, and another epoch goes on in their place.
+//! **The owner** holds the log. Losing a region removes the last messages, and a new epoch
+//! continues in their place.
 //!
-//! **The driver** is the one of `edge`, in small: it watches, offers what comes, fills holes and runs backfills. The mutants
-//! are drivers that do one thing wrong. A client may come late, when changes come through a relay: they and the owner's answer
-//! pass each other on their way.
+//! **The driver** is a small version of the one in `edge`: it watches the conversation, offers
+//! incoming changes, fills holes and runs backfills. Each mutant is a driver with one bug. A client
+//! may subscribe late, while changes arrive through a relay, so that changes and the owner's
+//! response can overtake each other.
 //!
-//! **What must hold.** A client that does as docs/protocol.md tells it has every change once and in order, and nothing from
-//! outside of its membership. When nothing is under way any more, it has exactly what the log has.
+//! **Invariants.** A client that follows docs/reference/protocol.md receives every change once and in order,
+//! and none from outside its membership. Once nothing is in flight, it has exactly the contents of
+//! the log.
 
 mod settling;
 
 use std::collections::VecDeque;
 
 use hearth_conversation::delivery::{
-    Delivered, Effect, Outboxes, Place, Progress, Pushed, Rejoined, Seqs, Subscriber, SubscriberId,
-    Watched,
+    ChangePosition, Delivered, Effect, Outboxes, Progress, Pushed, Rejoined, Seqs, Subscriber,
+    SubscriberId, Watched,
 };
 use wire::{Epoch, UserId};
 
+use crate::format_trace;
 use crate::search::{self, Model, Outcome, Step};
-use crate::told;
 
-/// How much of everything.
+/// Limits on the size of the state space.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     changes: usize,
     clients: usize,
-    /// Region losses, readds, broken streams, changes that the feed leaves out.
+    /// Maximum numbers of region losses, re-adds, broken streams, and changes dropped by the feed.
     faults: [u8; 4],
-    /// The first client comes late.
+    /// Whether the first client subscribes late.
     is_late: bool,
 }
 
@@ -39,23 +42,23 @@ const READDS: usize = 1;
 const BREAKS: usize = 2;
 const DROPS: usize = 3;
 
-/// What the driver does wrong.
+/// A deliberate bug in the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mutant {
-    /// It takes the owner's head for delivered.
+    /// Treats the owner's head as already delivered.
     SkippedVer,
-    /// It does not tell of a readd, so the removal that comes later detaches.
+    /// Does not report a re-add, so the removal that arrives later detaches the client.
     ReaddDetaches,
-    /// It watches again without the epoch of what it has, so no owner tells it of a fork.
-    NoGoingBack,
-    /// It takes the answer of another owner for one that fills its hole.
+    /// Watches again without sending its last epoch, so the owner never reports a fork.
+    NoRewindOnFork,
+    /// Treats a response from a different owner as filling its hole.
     HoleFilledByAnother,
-    /// It takes an answer that a change has passed for one of right now.
-    AnswerPassed,
+    /// Treats a response that a change has overtaken as current.
+    StaleResponseAsCurrent,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Told {
+struct TestChange {
     ver: u64,
     epoch: u64,
     kind: Kind,
@@ -68,7 +71,7 @@ enum Kind {
     Removes,
 }
 
-impl Delivered for Told {
+impl Delivered for TestChange {
     fn ver(&self) -> u64 {
         self.ver
     }
@@ -81,16 +84,16 @@ impl Delivered for Told {
         Some(Seqs { before: self.ver - 1, after: self.ver })
     }
 
-    /// Only the first user ever goes.
+    /// Only the first user is ever removed.
     fn removes(&self, user: &UserId) -> bool {
         self.kind == Kind::Removes && *user == name(0)
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Who(u64, UserId);
+struct TestSubscriber(u64, UserId);
 
-impl Subscriber for Who {
+impl Subscriber for TestSubscriber {
     fn id(&self) -> SubscriberId {
         SubscriberId(self.0)
     }
@@ -108,15 +111,15 @@ fn name(id: u64) -> UserId {
     UserId::new(format!("u{id}")).unwrap()
 }
 
-fn who(id: usize) -> Who {
-    Who(id as u64, name(id as u64))
+fn who(id: usize) -> TestSubscriber {
+    TestSubscriber(id as u64, name(id as u64))
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Client {
-    /// The change that the owner named when it answered for this client: ver, epoch.
+    /// The ver and epoch of the head in the owner's response for this client.
     begins: Option<(u64, u64)>,
-    has: Vec<Told>,
+    has: Vec<TestChange>,
     has_room: bool,
     is_out: bool,
 }
@@ -127,8 +130,8 @@ struct Clients {
     broken: Option<String>,
 }
 
-impl Outboxes<Who, Told> for Clients {
-    fn push(&mut self, to: &Who, event: &Told) -> Pushed {
+impl Outboxes<TestSubscriber, TestChange> for Clients {
+    fn push(&mut self, to: &TestSubscriber, event: &TestChange) -> Pushed {
         let client = &mut self.each[to.0 as usize];
         if !std::mem::take(&mut client.has_room) {
             return Pushed::Full;
@@ -141,8 +144,9 @@ impl Outboxes<Who, Told> for Clients {
 }
 
 impl Client {
-    fn take(&mut self, id: u64, event: &Told) -> Result<(), String> {
-        // The change behind which it began was lost with a region, and so was all that followed.
+    fn take(&mut self, id: u64, event: &TestChange) -> Result<(), String> {
+        // The change after which the client started was lost with a region, along with all later
+        // ones.
         let is_lost = |(ver, epoch)| {
             let has_no_earlier = self.has.first().is_none_or(|first| first.ver > ver);
             has_no_earlier && event.ver <= ver && event.epoch > epoch
@@ -153,7 +157,10 @@ impl Client {
         }
         if let Some(at) = self.has.iter().position(|had| had.ver >= event.ver) {
             if self.has[at].epoch >= event.epoch {
-                return Err(format!("client {id} gets {event:?}, and had {:?}", self.has[at]));
+                return Err(format!(
+                    "client {id} received {event:?} but already had {:?}",
+                    self.has[at]
+                ));
             }
             self.has.truncate(at);
             self.is_out = self
@@ -168,20 +175,24 @@ impl Client {
             && !(is_own && event.kind == Kind::Adds)
             && event.ver != last.ver + 1
         {
-            return Err(format!("client {id} gets {event:?} after {last:?}"));
+            return Err(format!("client {id} received {event:?} after {last:?}"));
         }
         let begins = self.begins.filter(|_| self.has.is_empty());
         if begins.is_some_and(|(ver, _)| event.ver > ver + 1)
             && !(is_own && event.kind == Kind::Adds)
         {
-            return Err(format!("client {id} begins with {event:?}, and was told {begins:?}"));
+            return Err(format!(
+                "client {id} first received {event:?} but should start after {begins:?}"
+            ));
         }
         if self.has.last().is_some_and(|last| last.epoch > event.epoch) {
-            return Err(format!("client {id}: the epoch falls with {event:?}"));
+            return Err(format!("client {id}: the epoch decreases at {event:?}"));
         }
         match event.kind {
             Kind::Adds if is_own => self.is_out = false,
-            _ if self.is_out => return Err(format!("client {id} is out, and gets {event:?}")),
+            _ if self.is_out => {
+                return Err(format!("client {id} received {event:?} while not a member"));
+            }
             Kind::Removes if is_own => self.is_out = true,
             Kind::Adds | Kind::Removes | Kind::Message => {}
         }
@@ -192,17 +203,17 @@ impl Client {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
-    log: Vec<Told>,
+    log: Vec<TestChange>,
     epoch: u64,
     faults: [u8; 4],
-    watched: Watched<Who, Told>,
-    feed: VecDeque<Told>,
+    watched: Watched<TestSubscriber, TestChange>,
+    feed: VecDeque<TestChange>,
     streaming: bool,
-    /// A change was left out, and no later one has told of it.
+    /// A change was dropped, and no later change has revealed the gap yet.
     dropped: bool,
     hole: Option<u64>,
-    /// What the owner answers for a client that comes late, on its way.
-    answer: Option<(Place, Epoch)>,
+    /// The owner's in-flight response for a late client.
+    answer: Option<(ChangePosition, Epoch)>,
     clients: Clients,
     backfills: Vec<Option<Progress>>,
     subscribed: Vec<bool>,
@@ -219,7 +230,7 @@ enum Action {
     Watch,
     Come,
     Answer,
-    /// All but so many changes.
+    /// Loses a region, keeping only this many changes.
     Lose(usize),
     Read(usize),
     Backfill(usize),
@@ -239,10 +250,10 @@ impl Model for Edge {
         let count = self.bounds.clients;
         let mut watched = Watched::default();
         let late = usize::from(self.bounds.is_late);
-        (late..count).for_each(|id| watched.ask_for(who(id), 0));
+        (late..count).for_each(|id| watched.add_pending(who(id), 0));
         let client = Client { has_room: true, ..Client::default() };
         let mut state = State {
-            log: vec![Told { ver: 1, epoch: 1, kind: Kind::Message }],
+            log: vec![TestChange { ver: 1, epoch: 1, kind: Kind::Message }],
             epoch: 1,
             faults: self.bounds.faults,
             watched,
@@ -268,8 +279,8 @@ impl Model for Edge {
         may(has_room(1), Action::Commit);
         may(has_room(2) && fault(READDS), Action::Readd);
         may(!state.feed.is_empty(), Action::Receive);
-        // The first change of a fork is the only one that tells of it, and a stream loses nothing
-        // of a replay.
+        // Only the first change after a fork reveals the fork, and a stream never drops changes
+        // during a replay.
         let may_drop = fault(DROPS) && state.epoch == 1;
         may(!state.feed.is_empty() && may_drop, Action::Drop);
         may(state.hole.is_some() && state.streaming, Action::FillHole);
@@ -278,7 +289,7 @@ impl Model for Edge {
         let is_away = state.clients.each[0].begins.is_none() && !state.subscribed[0];
         may(state.streaming && is_away, Action::Come);
         may(state.answer.is_some(), Action::Answer);
-        let is_message = |told: &&Told| told.kind == Kind::Message && told.ver > 1;
+        let is_message = |told: &&TestChange| told.kind == Kind::Message && told.ver > 1;
         let messages = state.log.iter().rev().take_while(is_message).count();
         for lost in 1..=messages {
             may(fault(LOSSES), Action::Lose(state.log.len() - lost));
@@ -300,19 +311,19 @@ impl Model for Edge {
         }
     }
 
-    /// The log is full, and everybody has it.
+    /// The log is full and every client has received it.
     fn is_goal(&self, state: &State) -> bool {
         state.log.len() == self.bounds.changes && state.is_quiet() && state.check().is_ok()
     }
 }
 
 impl State {
-    fn head(&self) -> Place {
+    fn head(&self) -> ChangePosition {
         let ver = self.log.last().map_or(0, |last| last.ver);
-        Place { ver, seq: ver }
+        ChangePosition { ver, seq: ver }
     }
 
-    fn apply(&mut self, effects: Vec<Effect<Who>>) {
+    fn apply(&mut self, effects: Vec<Effect<TestSubscriber>>) {
         for effect in effects {
             match effect {
                 Effect::Backfill { to, have, .. } => {
@@ -325,27 +336,27 @@ impl State {
         }
     }
 
-    /// The owner has answered for all who are here.
-    fn begin(&mut self, head: Place, epoch: Epoch) {
+    /// Records the owner's response for all subscribed clients.
+    fn begin(&mut self, head: ChangePosition, epoch: Epoch) {
         for (client, _) in self.clients.each.iter_mut().zip(&self.subscribed).filter(|it| *it.1) {
             client.begins.get_or_insert((head.ver, epoch.0));
         }
     }
 
-    fn offer(&mut self, told: Told) {
+    fn offer(&mut self, told: TestChange) {
         let effects = self.watched.offer(told, &mut self.clients);
         self.apply(effects);
     }
 
     fn commit(&mut self, kind: Kind) {
-        let told = Told { ver: self.head().ver + 1, epoch: self.epoch, kind };
+        let told = TestChange { ver: self.head().ver + 1, epoch: self.epoch, kind };
         self.log.push(told);
         if self.streaming {
             self.feed.push_back(told);
         }
     }
 
-    /// Nothing is under way.
+    /// Returns whether nothing is in flight.
     fn is_quiet(&self) -> bool {
         self.streaming
             && !self.dropped
@@ -355,7 +366,7 @@ impl State {
             && self.backfills.iter().all(Option::is_none)
     }
 
-    /// What must hold then.
+    /// Checks the invariants that apply when nothing is in flight.
     fn check(&self) -> Result<(), String> {
         for (id, client) in self.clients.each.iter().enumerate() {
             let Some(begins) = client.begins else { continue };
@@ -366,7 +377,7 @@ impl State {
                 return Err(format!("client {id} does not have {last:?}"));
             }
             if let Some(lost) = client.has.iter().find(|had| !self.log.contains(had)) {
-                return Err(format!("client {id} keeps {lost:?}, which is lost"));
+                return Err(format!("client {id} still has the lost change {lost:?}"));
             }
         }
         Ok(())
@@ -401,9 +412,9 @@ impl Edge {
             Action::Watch => self.watch(state),
             Action::Come => {
                 state.subscribed[0] = true;
-                // Their own stream has told when they were added.
+                // The user stream has reported the `ver` at which the user was added.
                 let added = state.log.iter().rfind(|told| told.kind == Kind::Adds);
-                state.watched.ask_for(who(0), added.map_or(0, |told| told.ver));
+                state.watched.add_pending(who(0), added.map_or(0, |told| told.ver));
                 state.watched.ask(1, 10);
                 state.answer = Some((state.head(), Epoch(state.log.last().unwrap().epoch)));
             }
@@ -421,8 +432,8 @@ impl Edge {
         Ok(())
     }
 
-    /// The first user is removed and added again. Their own stream tells of the second before the
-    /// conversation tells of either.
+    /// Removes the first user and adds them again. Their user stream reports the re-add before the
+    /// conversation delivers either change.
     fn readd(&self, state: &mut State) {
         state.commit(Kind::Removes);
         state.commit(Kind::Adds);
@@ -461,8 +472,8 @@ impl Edge {
         state.apply(effects);
         if let Some(after) = question.after_ver {
             let after_epoch =
-                question.after_epoch.filter(|_| self.mutant != Some(Mutant::NoGoingBack));
-            let has = |told: &&Told| {
+                question.after_epoch.filter(|_| self.mutant != Some(Mutant::NoRewindOnFork));
+            let has = |told: &&TestChange| {
                 told.ver <= after && after_epoch.is_none_or(|epoch| told.epoch <= epoch.0)
             };
             let after = state.log.iter().rfind(has).map_or(0, |told| told.ver);
@@ -474,7 +485,7 @@ impl Edge {
     fn answer(&self, state: &mut State) {
         let Some((mut head, epoch)) = state.answer.take() else { return };
         state.begin(head, epoch);
-        if self.mutant == Some(Mutant::AnswerPassed) {
+        if self.mutant == Some(Mutant::StaleResponseAsCurrent) {
             head.ver = state.watched.last().unwrap().max(head.ver);
         }
         let effects = state.watched.answered(1, head, Some(epoch), |_| true);
@@ -489,7 +500,7 @@ impl Edge {
         state.hole = state.watched.retry_hole();
     }
 
-    /// One step of a backfill: rejoining, or one change.
+    /// Performs one step of a backfill: rejoins the live feed or delivers one change.
     fn backfill(&self, state: &mut State, id: usize) {
         let Some(mut progress) = state.backfills[id].take() else { return };
         let subscriber = SubscriberId(id as u64);
@@ -505,7 +516,7 @@ impl Edge {
         if let Some(told) = next
             && state.clients.push(&who(id), &told) == Pushed::Queued
         {
-            progress.brought(Place { ver: told.ver, seq: told.ver }, told.epoch());
+            progress.brought(ChangePosition { ver: told.ver, seq: told.ver }, told.epoch());
             if told.removes(&name(id as u64)) {
                 match state.watched.remove(subscriber, told.ver) {
                     Some(readd) => progress.brought(readd, told.epoch()),
@@ -524,7 +535,7 @@ fn bounds(changes: usize, clients: usize, faults: [u8; 4]) -> Bounds {
     Bounds { changes, clients, faults, is_late: false }
 }
 
-/// Of one client.
+/// Returns the bounds for a single client that subscribes late.
 fn late(changes: usize, faults: [u8; 4]) -> Bounds {
     Bounds { is_late: true, ..bounds(changes, 1, faults) }
 }
@@ -534,9 +545,9 @@ fn holds(bounds: Bounds) {
     let Outcome { states, steps, depth, goals, violation } = outcome;
     println!("{bounds:?}: {states} states, {steps} steps, depth {depth}");
     if let Some(violation) = violation {
-        panic!("{}\n{}", violation.what, told(&violation.trace));
+        panic!("{}\n{}", violation.what, format_trace(&violation.trace));
     }
-    assert!(goals > 0, "nothing of interest was reached");
+    assert!(goals > 0, "no goal state was reached");
 }
 
 fn fails(mutant: Mutant, bounds: Bounds) {
@@ -544,53 +555,53 @@ fn fails(mutant: Mutant, bounds: Bounds) {
     let violation = outcome
         .violation
         .unwrap_or_else(|| panic!("{mutant:?} was not caught in {} states", outcome.states));
-    println!("{mutant:?}: {}\n{}", violation.what, told(&violation.trace));
+    println!("{mutant:?}: {}\n{}", violation.what, format_trace(&violation.trace));
 }
 
 #[test]
-fn two_clients_get_everything_across_a_break_and_a_drop() {
+fn two_clients_receive_everything_despite_a_broken_stream_and_a_drop() {
     holds(bounds(4, 2, [0, 0, 1, 1]));
 }
 
 #[test]
-fn a_client_gets_everything_across_a_readd() {
+fn a_client_receives_everything_across_a_readd() {
     holds(bounds(5, 1, [0, 1, 1, 1]));
 }
 
 #[test]
-fn a_client_gets_everything_across_the_loss_of_a_region() {
+fn a_client_receives_everything_despite_a_region_loss() {
     holds(bounds(4, 1, [1, 0, 1, 1]));
     holds(bounds(5, 1, [1, 1, 0, 0]));
     holds(bounds(4, 1, [2, 0, 0, 0]));
 }
 
 #[test]
-fn a_client_that_comes_late_gets_everything_though_changes_pass_the_answer() {
+fn a_late_client_receives_everything_when_changes_overtake_the_response() {
     holds(late(5, [0, 1, 1, 1]));
     holds(late(4, [1, 0, 1, 0]));
 }
 
 #[test]
-fn an_answer_that_was_passed_and_is_taken_for_one_of_now_is_noticed() {
-    fails(Mutant::AnswerPassed, late(4, [0, 0, 0, 0]));
+fn treating_an_overtaken_response_as_current_is_detected() {
+    fails(Mutant::StaleResponseAsCurrent, late(4, [0, 0, 0, 0]));
 }
 
 #[test]
-fn a_skipped_ver_is_noticed() {
+fn a_skipped_ver_is_detected() {
     fails(Mutant::SkippedVer, bounds(4, 1, [0, 0, 1, 0]));
 }
 
 #[test]
-fn a_readd_that_detaches_is_noticed() {
+fn a_readd_that_detaches_is_detected() {
     fails(Mutant::ReaddDetaches, bounds(4, 1, [0, 1, 0, 0]));
 }
 
 #[test]
-fn a_fork_that_is_not_gone_back_to_is_noticed() {
-    fails(Mutant::NoGoingBack, bounds(4, 1, [1, 0, 0, 0]));
+fn failing_to_rewind_after_a_fork_is_detected() {
+    fails(Mutant::NoRewindOnFork, bounds(4, 1, [1, 0, 0, 0]));
 }
 
 #[test]
-fn a_hole_filled_by_an_owner_with_another_history_is_noticed() {
+fn filling_a_hole_from_a_diverged_owner_is_detected() {
     fails(Mutant::HoleFilledByAnother, bounds(4, 1, [1, 0, 0, 1]));
 }

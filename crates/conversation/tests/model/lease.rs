@@ -1,8 +1,9 @@
-//! `fence = "lease"`: rules L1-L7 of the timed lease, each of them needed.
+//! Model checks of `fence = "lease"`. They show that rules L1-L7 of the timed lease are sufficient,
+//! and that each is necessary.
 //!
-//! Beside the races of `main.rs`, which are searched here too: a zombie whose lease ran out; a
-//! pause between the append and the clock; a renewal that meets a claim; a renewal, a break and a
-//! release with unknown outcome; an owner that lets go.
+//! In addition to the races in `main.rs`, they cover a zombie whose lease has expired, a pause
+//! between an append and the clock read, a renewal that races with a claim, a renewal, revocation
+//! or release with an unknown outcome, and an owner that releases its shard.
 
 use crate::world::{Bounds, Mutant, Timed};
 use crate::{bounds, fails, full, holds};
@@ -19,43 +20,43 @@ fn with(bounds: Bounds, change: impl FnOnce(&mut Timed)) -> Bounds {
     Bounds { timed: Some(timed), ..bounds }
 }
 
-/// Long enough for a second takeover after a first.
+/// Returns bounds with enough time for two consecutive takeovers.
 fn long(slots: u64) -> Bounds {
     with(timed(slots, 3, 3), |timed| timed.ticks = 4)
 }
 
 #[test]
-fn by_lease_one_slot_and_two_epochs_hold() {
+fn lease_invariants_hold_with_one_slot_and_two_epochs() {
     holds(timed(1, 2, 2));
 }
 
 #[test]
-fn by_lease_two_slots_and_two_epochs_hold() {
+fn lease_invariants_hold_with_two_slots_and_two_epochs() {
     holds(timed(2, 2, 2));
 }
 
 #[test]
-fn by_lease_one_slot_and_three_epochs_hold() {
+fn lease_invariants_hold_with_one_slot_and_three_epochs() {
     holds(long(1));
 }
 
 #[test]
-fn owners_that_let_go_are_not_waited_for() {
+fn claiming_a_released_shard_without_waiting_is_safe() {
     holds(with(timed(1, 2, 2), |timed| timed.releases = true));
 }
 
 #[test]
-fn the_mode_may_change_with_every_claim() {
+fn the_fence_mode_may_change_with_every_claim() {
     holds(with(timed(1, 2, 2), |timed| timed.mixed = true));
 }
 
 #[test]
-fn with_leases_what_the_reduction_leaves_out_makes_no_difference() {
+fn lease_invariants_hold_without_state_reduction() {
     holds(Bounds { reduced: false, ..timed(1, 2, 2) });
 }
 
 #[test]
-fn with_leases_larger_bounds_hold_too() {
+fn lease_invariants_hold_with_larger_bounds() {
     if full() {
         holds(with(timed(3, 2, 2), |timed| timed.beats = 3));
         holds(long(2));
@@ -67,52 +68,52 @@ fn with_leases_larger_bounds_hold_too() {
 }
 
 #[test]
-fn a_clock_read_before_the_append_acknowledges_what_nobody_keeps() {
+fn reading_the_clock_before_the_append_acknowledges_lost_rows() {
     fails(Mutant::ClockBeforeAppend, timed(1, 2, 2));
 }
 
 #[test]
-fn a_lease_counted_from_the_reply_outlives_the_wait() {
+fn a_lease_measured_from_the_reply_outlasts_the_claimants_wait() {
     fails(Mutant::LeaseStartAtTheReply, with(timed(1, 2, 2), |timed| timed.ticks = 4));
 }
 
 #[test]
-fn a_claimant_who_does_not_wait_for_the_margin_comes_too_early() {
+fn a_claimant_that_skips_the_margin_claims_too_early() {
     fails(Mutant::ShortWait, timed(1, 2, 2));
 }
 
 #[test]
-fn a_margin_smaller_than_the_drift_is_too_small() {
+fn a_margin_smaller_than_the_clock_drift_is_unsafe() {
     fails(Mutant::MarginTooSmall, with(timed(1, 2, 2), |timed| timed.ticks = 5));
 }
 
 #[test]
-fn a_renewal_that_does_not_ask_whether_it_is_broken_brings_a_zombie_back() {
+fn a_renewal_that_ignores_revocation_revives_a_zombie() {
     fails(Mutant::BlindRenewal, timed(1, 2, 2));
 }
 
 #[test]
-fn a_claim_that_does_not_ask_whether_the_owner_was_renewed_takes_a_living_shard() {
+fn a_claim_that_ignores_a_renewal_takes_a_shard_from_a_live_owner() {
     fails(Mutant::BlindClaim, timed(1, 2, 2));
 }
 
 #[test]
-fn a_wait_from_before_the_question_is_too_short() {
+fn a_wait_measured_from_sending_the_read_is_too_short() {
     fails(Mutant::WatchFromTheSend, timed(1, 2, 2));
 }
 
 #[test]
-fn a_retried_renewal_that_starts_the_lease_again_outlives_the_wait() {
+fn a_retried_renewal_that_restarts_the_lease_outlasts_the_wait() {
     fails(Mutant::RetryRestartsTheLease, with(timed(1, 2, 2), |timed| timed.ticks = 4));
 }
 
 #[test]
-fn a_beat_used_twice_hides_a_renewal() {
+fn a_reused_beat_hides_a_renewal() {
     fails(Mutant::BeatReused, timed(1, 2, 2));
 }
 
 #[test]
-fn who_lets_go_and_acknowledges_still_loses_it() {
+fn acknowledging_after_a_release_loses_rows() {
     fails(Mutant::AckAfterRelease, with(timed(1, 2, 2), |timed| timed.releases = true));
 }
 
@@ -122,21 +123,21 @@ fn a_tail_read_during_the_wait_misses_an_acknowledged_row() {
 }
 
 #[test]
-fn a_claimant_who_obeys_his_own_mode_does_not_wait_for_the_lease() {
+fn a_claimant_that_follows_its_own_fence_mode_skips_the_lease_wait() {
     fails(Mutant::OwnModeObeyed, with(timed(1, 2, 2), |timed| timed.mixed = true));
 }
 
 #[test]
-fn by_lease_too_acknowledging_out_of_slot_order_loses_what_is_behind_a_hole() {
+fn with_leases_acknowledging_out_of_order_loses_rows_after_a_hole() {
     fails(Mutant::AcksOutOfOrder, timed(2, 2, 2));
 }
 
 #[test]
-fn by_lease_too_a_tail_that_is_not_rewritten_is_lost_to_the_next_takeover() {
+fn with_leases_a_tail_that_is_not_rewritten_is_lost_in_the_next_takeover() {
     fails(Mutant::NoRewrite, long(1));
 }
 
 #[test]
-fn by_lease_too_a_blind_seal_cuts_off_what_was_committed() {
+fn with_leases_an_unconditional_seal_truncates_committed_rows() {
     fails(Mutant::SealNotConditional, long(1));
 }

@@ -1,24 +1,24 @@
-//! Exhaustive check of the shard protocol (DESIGN 3.1), over the very machines that production
-//! runs.
+//! An exhaustive model check of the shard protocol (docs/internals/design-rules.md) that runs the production state
+//! machines.
 //!
-//! The races that the design names, and where each is closed:
+//! The races listed in the design, and where each is tested:
 //!
-//! | race | here | beside |
+//! | race | in this model | other tests |
 //! |---|---|---|
-//! | zombie owner acknowledging after takeover; pause between check and write | every state of an owner beside a newer claimant; mutants `NoFenceRead`, `FenceNotMax` | `shard/owner.rs` |
-//! | write landing after the tail was read | writes arrive when somebody looks; mutant `TailReadBeforeFence` | |
-//! | tail row on a minority | a read of the tail asks any two; mutant `NoRewrite` | |
-//! | conditional write with unknown outcome | `ClaimUnknown`, `SealUnknown`, and their landing at any time | `shard/takeover/tests.rs` |
-//! | two claimers; a second takeover in the middle of the first | up to four claimants, at any step; mutants `SealNotConditional`, `StartsReadBeforeClaim` | `shard/takeover/tests.rs` |
+//! | a zombie owner acknowledges after a takeover; a pause between check and write | every owner state combined with a newer claimant; mutants `NoFenceRead`, `FenceNotMax` | `shard/owner.rs` |
+//! | a write lands after the tail was read | writes arrive when a replica is read; mutant `TailReadBeforeFence` | |
+//! | a tail row is on a minority of replicas | a tail read queries any two replicas; mutant `NoRewrite` | |
+//! | a conditional write has an unknown outcome | `ClaimUnknown` and `SealUnknown`, which may land at any time | `shard/takeover/tests.rs` |
+//! | two claimants; a second takeover during the first | up to four claimants, starting at any step; mutants `SealNotConditional`, `StartsReadBeforeClaim` | `shard/takeover/tests.rs` |
 //! | a hole in the pipeline | appends become durable in any order; mutant `AcksOutOfOrder` | `shard/owner.rs` |
-//! | retry of a send across takeover | | `sequencer/tests.rs`, `tests/properties.rs` |
-//! | late projection of a zombie | | `tests/properties.rs` |
+//! | a send is retried across a takeover | | `sequencer/tests.rs`, `tests/properties.rs` |
+//! | a zombie projects late | | `tests/properties.rs` |
 //!
-//! Moving a conversation between shards is a model of its own, in [`moving`]; what an edge delivers
-//! to its clients another, in [`delivery`]; what becomes of a message a third, in [`amendments`].
+//! Separate models cover moving a conversation between shards ([`moving`]), delivery from an edge
+//! to its clients ([`delivery`]), and changes to a message ([`amendments`]).
 //!
-//! The bounds here take seconds; `HEARTH_MODEL=full` searches larger ones. Every search prints how
-//! many states it saw.
+//! The default bounds take seconds to search. Set `HEARTH_MODEL=full` for larger ones. Every search
+//! prints the number of states that it visited.
 
 #![allow(clippy::unwrap_used)]
 
@@ -45,7 +45,7 @@ fn bounds(slots: u64, epochs: u64, claimants: usize) -> Bounds {
     Bounds { slots, epochs, claimants, checkpoints: false, timed: None, reduced: true }
 }
 
-/// Searches everything and finds nothing.
+/// Asserts that an exhaustive search finds no violation.
 fn holds(bounds: Bounds) {
     let begun = Instant::now();
     let outcome = search::search(&world(bounds, None), 100_000_000);
@@ -55,12 +55,12 @@ fn holds(bounds: Bounds) {
         begun.elapsed().as_secs_f32()
     );
     if let Some(violation) = violation {
-        panic!("{}\n{}", violation.what, told(&violation.trace));
+        panic!("{}\n{}", violation.what, format_trace(&violation.trace));
     }
-    assert!(goals > 0, "nothing of interest was reached");
+    assert!(goals > 0, "no goal state was reached");
 }
 
-/// Finds a violation, and says how short a trace leads to it.
+/// Asserts that the search catches the mutant, and prints the shortest trace to the violation.
 fn fails(mutant: Mutant, bounds: Bounds) {
     let outcome = search::search(&world(bounds, Some(mutant)), 20_000_000);
     let violation = outcome
@@ -70,41 +70,41 @@ fn fails(mutant: Mutant, bounds: Bounds) {
     println!(
         "{mutant:?}: caught in {steps} steps ({states} states): {}\n{}",
         violation.what,
-        told(&violation.trace)
+        format_trace(&violation.trace)
     );
 }
 
-fn told<A: std::fmt::Debug>(trace: &[A]) -> String {
+fn format_trace<A: std::fmt::Debug>(trace: &[A]) -> String {
     trace.iter().map(|action| format!("  {action:?}\n")).collect()
 }
 
-/// Larger bounds, for a machine that has the time: `HEARTH_MODEL=full`.
+/// Returns whether `HEARTH_MODEL=full` requests the larger, slower bounds.
 fn full() -> bool {
     std::env::var("HEARTH_MODEL").is_ok_and(|value| value == "full")
 }
 
 #[test]
-fn two_slots_and_two_epochs_hold() {
+fn invariants_hold_with_two_slots_and_two_epochs() {
     holds(bounds(2, 2, 2));
 }
 
 #[test]
-fn a_third_claimant_changes_nothing() {
+fn invariants_hold_with_a_third_claimant() {
     holds(bounds(2, 2, 3));
 }
 
 #[test]
-fn one_slot_and_three_epochs_hold() {
+fn invariants_hold_with_one_slot_and_three_epochs() {
     holds(bounds(1, 3, 3));
 }
 
 #[test]
-fn a_moving_checkpoint_changes_nothing() {
+fn invariants_hold_while_the_checkpoint_advances() {
     holds(Bounds { checkpoints: true, ..bounds(2, 2, 2) });
 }
 
 #[test]
-fn what_the_reduction_leaves_out_makes_no_difference() {
+fn invariants_hold_without_state_reduction() {
     holds(Bounds { reduced: false, ..bounds(1, 2, 2) });
     if full() {
         holds(Bounds { reduced: false, ..bounds(2, 2, 2) });
@@ -112,7 +112,7 @@ fn what_the_reduction_leaves_out_makes_no_difference() {
 }
 
 #[test]
-fn larger_bounds_hold_too() {
+fn invariants_hold_with_larger_bounds() {
     if full() {
         holds(bounds(3, 2, 2));
         holds(Bounds { checkpoints: true, ..bounds(1, 3, 3) });
@@ -121,9 +121,9 @@ fn larger_bounds_hold_too() {
     }
 }
 
-/// `HEARTH_SEED` walks again what failed.
+/// Set `HEARTH_SEED` to reproduce a failed walk.
 #[test]
-fn random_walks_through_larger_bounds_hold() {
+fn invariants_hold_on_random_walks_with_larger_bounds() {
     let seed = seed();
     let walks = if full() { 2_000_000 } else { 10_000 };
     for bounds in [
@@ -134,10 +134,10 @@ fn random_walks_through_larger_bounds_hold() {
         println!("HEARTH_SEED={seed}: {walks} walks, {bounds:?}");
         let (steps, goals, violation) = search::walk(&world(bounds, None), seed, walks);
         if let Some(violation) = violation {
-            panic!("{}\n{}", violation.what, told(&violation.trace));
+            panic!("{}\n{}", violation.what, format_trace(&violation.trace));
         }
-        println!("  {steps} steps, {goals} walks got through");
-        assert!(goals > 0, "nothing of interest was reached");
+        println!("  {steps} steps, {goals} walks reached a goal");
+        assert!(goals > 0, "no goal state was reached");
     }
 }
 
@@ -146,7 +146,7 @@ fn seed() -> u64 {
 }
 
 #[test]
-fn without_the_fence_read_a_zombie_acknowledges_what_is_void() {
+fn without_the_fence_read_a_zombie_acknowledges_void_rows() {
     fails(Mutant::NoFenceRead, bounds(1, 2, 2));
 }
 
@@ -156,26 +156,26 @@ fn a_tail_read_before_the_fence_is_written_misses_an_acknowledged_row() {
 }
 
 #[test]
-fn a_tail_that_is_not_rewritten_is_lost_to_the_next_takeover() {
+fn a_tail_that_is_not_rewritten_is_lost_in_the_next_takeover() {
     fails(Mutant::NoRewrite, bounds(1, 3, 3));
 }
 
 #[test]
-fn a_fence_that_can_fall_lets_a_zombie_pass() {
+fn a_fence_that_can_decrease_lets_a_zombie_acknowledge() {
     fails(Mutant::FenceNotMax, bounds(1, 2, 2));
 }
 
 #[test]
-fn a_blind_seal_cuts_off_what_was_committed() {
+fn an_unconditional_seal_truncates_committed_rows() {
     fails(Mutant::SealNotConditional, bounds(1, 3, 3));
 }
 
 #[test]
-fn acknowledging_out_of_slot_order_loses_what_is_behind_a_hole() {
+fn acknowledging_out_of_slot_order_loses_rows_after_a_hole() {
     fails(Mutant::AcksOutOfOrder, bounds(2, 2, 2));
 }
 
 #[test]
-fn starts_read_before_the_claim_miss_a_seal_in_between() {
+fn reading_the_epoch_starts_before_the_claim_misses_a_concurrent_seal() {
     fails(Mutant::StartsReadBeforeClaim, bounds(1, 2, 2));
 }

@@ -1,25 +1,30 @@
-//! Exhaustive check of how a conversation moves between shards (DESIGN 3.8, rules M1-M6), over the
-//! code that production runs: `Conversation`, `Mover`, `project`, `EdgeCursor`.
+//! An exhaustive model check of moving a conversation between shards (docs/internals/design-rules.md, rules M1-M6). It
+//! runs the production `Conversation`, `Mover`, `project` and `EdgeCursor`.
 //!
-//! **Three shards**, each a log whose owner may be replaced at any time: then of what was appended and not committed any
-//! prefix stays. (That this is how a shard behaves is what the other model shows.) Frames are
-//! projected any time after they are committed; requests, offers and deliveries may arrive late,
-//! and again.
+//! **Shards.** There are three. Each is a log whose owner may be replaced at any time, in which
+//! case an arbitrary prefix of the uncommitted frames survives. (The shard model verifies this
+//! behavior.) Frames are projected at any time after they commit. Requests, offers and deliveries
+//! may be delayed and duplicated.
 //!
-//! **Class `region`**: what is projected in one region is in every region any time later; a fork (a region is lost) cuts from a
-//! shard's log anything that is not, and those who own it then read what every region has, and what
-//! came over of rows that were cut off: those that say what became of sends (F5), or all of them.
+//! **Single-region durability.** Rows projected in one region reach all regions after an arbitrary
+//! delay. A fork, caused by losing a region, may truncate any frames of a shard's log that have not
+//! reached all regions. Later owners then read the fully replicated rows, plus those rows of the
+//! truncated frames that were replicated: either only the dedupe rows (F5) or all of them.
 //!
-//! **What must hold**: the changes of the conversation, over all shards, are one dense order; their epoch and time never
-//! fall, and rise with a move; no send counts twice; what was acknowledged stays (class
-//! `multi-region`); nobody is told of a move that never was; what is projected is what was
-//! committed; an edge shows all of it in order. And from wherever things stand, everything can be
-//! finished.
+//! **Invariants.**
+//! - The conversation's changes form a single order without gaps across all shards.
+//! - Their epoch and time never decrease, and both increase with a move.
+//! - No send is committed twice.
+//! - With multi-region durability, acknowledged changes are never lost.
+//! - No edge is redirected because of a move that does not take effect.
+//! - The projected rows match the committed changes.
+//! - An edge delivers all changes in order.
+//! - From every reachable state, all pending work can be completed.
 //!
-//! Not modelled: salvage of what a fork cut off, several conversations, users' own streams (which
-//! do not move), TTLs. Of the facts' mutants one has no meaning here, "own tail only": nothing is
-//! carried along but the starts, for a conversation is taken in when all of it is projected (M3's
-//! first way).
+//! The model excludes salvage after a fork, multiple conversations, user streams (which never move)
+//! and TTLs. The "own tail only" mutant from the design notes does not apply: a move carries only
+//! the epoch starts, because a conversation is accepted only once it is fully projected (the first
+//! option of M3).
 
 mod state;
 mod steps;
@@ -33,7 +38,7 @@ use crate::full;
 use crate::search::{self, Model, Outcome, Step};
 use state::State;
 
-/// How much of everything.
+/// Limits on the size of the state space.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     durability: Durability,
@@ -41,25 +46,26 @@ pub(crate) struct Bounds {
     moves: u8,
     crashes: u8,
     forks: u8,
-    /// Whether deliveries to an edge are searched, too.
+    /// Whether the search includes deliveries to an edge.
     edge: bool,
-    /// Whether offers may arrive late and again, also those that nobody makes any more.
+    /// Whether offers may be delayed and duplicated, including offers that their source no longer
+    /// sends.
     late_offers: bool,
 }
 
-/// What is wrong with a driver, or with a rule.
+/// A deliberate bug in a driver or a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mutant {
     SendBehindMoveOut,
     UncommittedDrive,
     NoNumber,
     UnreplicatedMoveOut,
-    ToldTooEarly,
-    UnconfirmedTold,
+    RedirectTooEarly,
+    UnconfirmedRedirect,
     NoWaitForProjection,
     MemoryOnly,
-    TableBelieved,
-    RowsBelieved,
+    DedupeTableTrusted,
+    LostRowsTrusted,
     StartsOfHereOnly,
     EpochReset,
     OffsetFromTheEpoch,
@@ -76,27 +82,28 @@ pub(crate) struct World {
     mutant: Option<Mutant>,
 }
 
-/// What of the frames that a fork cuts off the others can read, once and for all.
+/// The rows of the frames truncated by a fork that were replicated, and so remain readable in other
+/// regions.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum CameOver {
+pub(crate) enum Replicated {
     Nothing,
-    /// What became of sends.
+    /// Only the dedupe rows.
     Sends,
     /// All rows.
     Rows,
 }
 
-/// Shards by number.
-#[allow(dead_code, reason = "the numbers are told in traces")]
+/// A step of the model. Shards are identified by index.
+#[allow(dead_code, reason = "the fields are printed in traces")]
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Action {
-    /// A send of this message arrives at this shard.
+    /// A send of a message arrives at a shard.
     Send(usize, usize),
     Move {
         from: usize,
         to: usize,
     },
-    /// The offer of this move arrives.
+    /// The offer for move number `n` arrives.
     Offer {
         n: u64,
         to: usize,
@@ -107,16 +114,16 @@ pub(crate) enum Action {
         seen_everywhere: bool,
     },
     EveryRegionHas(usize),
-    /// Another owner, who keeps so many of the frames that were not committed.
+    /// A new owner takes over and keeps `keeps` of the uncommitted frames.
     Takeover {
         shard: usize,
         keeps: usize,
     },
-    /// A region is lost, and with it what this shard's log has from this slot on.
+    /// A region is lost, which truncates the shard's log from slot `cut` on.
     Fork {
         shard: usize,
         cut: usize,
-        came_over: CameOver,
+        replicated: Replicated,
     },
     Deliver {
         from: usize,
@@ -139,7 +146,7 @@ impl Model for World {
         self.all_steps(state, found);
     }
 
-    /// All that may happen has, and has been finished.
+    /// All allowed moves and faults have occurred, and all work is complete.
     fn is_goal(&self, state: &State) -> bool {
         (state.moves, state.crashes, state.forks) == (0, 0, 0) && self.is_done(state)
     }
@@ -164,7 +171,7 @@ const REGION: Bounds = Bounds {
     late_offers: true,
 };
 
-fn told(trace: &[Action]) -> String {
+fn format_trace(trace: &[Action]) -> String {
     trace.iter().map(|action| format!("  {action:?}\n")).collect()
 }
 
@@ -177,22 +184,23 @@ fn holds(bounds: Bounds) {
         begun.elapsed().as_secs_f32()
     );
     if let Some(violation) = violation {
-        panic!("{}\n{}", violation.what, told(&violation.trace));
+        panic!("{}\n{}", violation.what, format_trace(&violation.trace));
     }
-    assert!(goals > 0, "nothing of interest was reached");
+    assert!(goals > 0, "no goal state was reached");
 }
 
-/// Nobody may count on an offer that was made long ago.
+/// Asserts that all work can be completed from every state. Late offers are disabled, because
+/// progress must not depend on them.
 fn can_finish(bounds: Bounds) {
     let bounds = Bounds { late_offers: false, ..bounds };
     let begun = Instant::now();
     let world = World { bounds, mutant: None };
     match search::can_always_finish(&world, |state| world.is_done(state), 20_000_000) {
         Ok(states) => println!(
-            "{bounds:?}: from all of {states} states, {:.1} s",
+            "{bounds:?}: can finish from all {states} states, {:.1} s",
             begun.elapsed().as_secs_f32()
         ),
-        Err(violation) => panic!("{}\n{}", violation.what, told(&violation.trace)),
+        Err(violation) => panic!("{}\n{}", violation.what, format_trace(&violation.trace)),
     }
 }
 
@@ -205,7 +213,7 @@ fn fails(mutant: Mutant, bounds: Bounds) {
     println!(
         "{mutant:?}: caught in {steps} steps ({states} states): {}\n{}",
         violation.what,
-        told(&violation.trace)
+        format_trace(&violation.trace)
     );
 }
 
@@ -213,13 +221,17 @@ fn cannot_finish(mutant: Mutant, bounds: Bounds) {
     let bounds = Bounds { late_offers: false, ..bounds };
     let world = World { bounds, mutant: Some(mutant) };
     let violation = search::can_always_finish(&world, |state| world.is_done(state), 20_000_000)
-        .expect_err("a way to finish from everywhere");
+        .expect_err("the mutant can finish from every state");
     let steps = violation.trace.len();
-    println!("{mutant:?}: caught in {steps} steps: {}\n{}", violation.what, told(&violation.trace));
+    println!(
+        "{mutant:?}: caught in {steps} steps: {}\n{}",
+        violation.what,
+        format_trace(&violation.trace)
+    );
 }
 
 #[test]
-fn a_conversation_moves_twice_while_owners_die() {
+fn a_conversation_moves_twice_while_owners_crash() {
     holds(Bounds { messages: 2, crashes: 2, ..MULTI });
     if full() {
         holds(Bounds { messages: 3, crashes: 2, ..MULTI });
@@ -237,7 +249,7 @@ fn a_conversation_moves_three_times() {
 }
 
 #[test]
-fn a_conversation_of_class_region_moves_while_a_region_is_lost() {
+fn a_single_region_conversation_moves_while_a_region_is_lost() {
     holds(Bounds { messages: 2, ..REGION });
     holds(Bounds { moves: 2, ..REGION });
     holds(Bounds { crashes: 1, ..REGION });
@@ -250,7 +262,7 @@ fn a_conversation_of_class_region_moves_while_a_region_is_lost() {
 }
 
 #[test]
-fn an_edge_shows_everything_in_order() {
+fn an_edge_delivers_every_change_in_order() {
     holds(Bounds { crashes: 0, edge: true, ..MULTI });
     holds(Bounds { messages: 2, moves: 1, edge: true, ..MULTI });
     if full() {
@@ -269,67 +281,67 @@ fn a_move_can_always_be_finished() {
 }
 
 #[test]
-fn a_send_behind_move_out_is_decided_in_two_shards() {
+fn a_send_after_move_out_is_decided_in_two_shards() {
     fails(Mutant::SendBehindMoveOut, MULTI);
 }
 
 #[test]
-fn a_move_that_is_driven_before_it_is_committed_never_was() {
+fn offering_an_uncommitted_move_is_unsafe() {
     fails(Mutant::UncommittedDrive, MULTI);
 }
 
 #[test]
-fn without_a_number_a_late_offer_brings_a_conversation_back() {
+fn without_a_move_number_a_late_offer_brings_a_conversation_back() {
     fails(Mutant::NoNumber, MULTI);
 }
 
 #[test]
-fn a_move_out_that_not_every_region_has_is_cut_off_behind_the_move() {
+fn an_unreplicated_move_out_is_truncated_after_the_move() {
     fails(Mutant::UnreplicatedMoveOut, REGION);
 }
 
 #[test]
-fn who_is_told_too_early_hears_of_a_move_that_never_was() {
-    fails(Mutant::ToldTooEarly, REGION);
+fn an_early_redirect_announces_a_move_that_is_lost() {
+    fails(Mutant::RedirectTooEarly, REGION);
 }
 
 #[test]
-fn who_tells_of_another_shards_move_that_he_has_read_of_tells_of_one_that_never_was() {
-    fails(Mutant::UnconfirmedTold, Bounds { moves: 2, crashes: 1, ..REGION });
+fn redirecting_on_another_shards_unconfirmed_move_announces_a_lost_move() {
+    fails(Mutant::UnconfirmedRedirect, Bounds { moves: 2, crashes: 1, ..REGION });
 }
 
 #[test]
-fn a_destination_that_does_not_wait_for_the_projection_sends_twice() {
+fn a_destination_that_does_not_wait_for_the_projection_duplicates_a_send() {
     fails(Mutant::NoWaitForProjection, MULTI);
 }
 
 #[test]
-fn a_destination_that_asks_its_memory_only_sends_twice() {
+fn a_destination_that_deduplicates_only_from_memory_duplicates_a_send() {
     fails(Mutant::MemoryOnly, MULTI);
 }
 
 #[test]
-fn a_lost_message_is_taken_for_a_duplicate_when_the_table_is_believed() {
-    fails(Mutant::TableBelieved, Bounds { messages: 2, ..REGION });
+fn trusting_the_dedupe_table_treats_a_lost_message_as_a_duplicate() {
+    fails(Mutant::DedupeTableTrusted, Bounds { messages: 2, ..REGION });
 }
 
 #[test]
-fn rows_that_were_lost_with_a_region_are_nowhere_when_they_are_believed() {
-    fails(Mutant::RowsBelieved, REGION);
+fn trusting_rows_of_frames_lost_with_a_region_is_unsafe() {
+    fails(Mutant::LostRowsTrusted, REGION);
 }
 
 #[test]
-fn the_starts_of_another_shard_say_nothing_about_an_earlier_stay() {
+fn the_starts_of_the_current_shard_cannot_validate_an_earlier_tenure() {
     fails(Mutant::StartsOfHereOnly, REGION);
 }
 
 #[test]
-fn an_epoch_that_starts_again_falls() {
+fn resetting_the_epoch_on_a_move_makes_it_decrease() {
     fails(Mutant::EpochReset, MULTI);
 }
 
 #[test]
-fn an_offset_from_the_destinations_epoch_gives_new_changes_the_epoch_of_lost_ones() {
+fn an_offset_from_the_destinations_epoch_reuses_the_epoch_of_lost_changes() {
     fails(Mutant::OffsetFromTheEpoch, REGION);
 }
 
@@ -339,12 +351,12 @@ fn a_destination_with_a_slow_clock_goes_back_in_time() {
 }
 
 #[test]
-fn rows_stamped_by_their_place_in_one_log_outrank_newer_ones_of_another() {
+fn rows_stamped_by_log_position_outrank_newer_rows_from_another_shard() {
     fails(Mutant::StampedByPlace, MULTI);
 }
 
 #[test]
-fn an_edge_that_delivers_what_arrives_leaves_a_gap() {
+fn an_edge_that_delivers_in_arrival_order_leaves_a_gap() {
     fails(Mutant::DeliveryByArrival, Bounds { crashes: 0, edge: true, ..MULTI });
 }
 
@@ -354,7 +366,7 @@ fn an_edge_that_starts_at_the_head_of_the_destination_leaves_a_gap() {
 }
 
 #[test]
-fn a_move_that_only_its_first_driver_knows_dies_with_him() {
+fn a_move_known_only_to_its_first_driver_stalls_after_a_crash() {
     cannot_finish(Mutant::OnlyTheOriginalDriver, Bounds { moves: 1, ..MULTI });
 }
 

@@ -1,24 +1,26 @@
-//! The model of single-region shards across two regions: claimants, owners, their salvage and a
-//! consumer run the production machines, over a store whose regions have quorums of their own.
+//! A model of single-region shards across two regions. Claimants, owners, salvage and a consumer
+//! run the production state machines against a store in which each region has its own quorum.
 //!
-//! **The store.** What is written in one region is under way to the other from that moment on, and arrives when somebody looks.
-//! In each region a write is *durable* or not: a quorum read there shows every durable write, and
-//! of those that are under way any. That is a regular register for each row; it shows all that
-//! three replicas could show, and more (a row that one read has shown may be missing in the next,
-//! until somebody has written it again). A read of many rows must show what was durable when it
-//! could first have been asked, and may show whatever is under way when it ends. The lease row and
-//! the core leases are linearizable, as is what is written to them: conditional writes in doubt are
-//! searched in `world.rs`, with the same machines.
+//! **The store.** A write in one region is immediately in flight to the other, and may arrive
+//! whenever that region is read. In each region, a write is either *durable* or not: a quorum read
+//! there returns every durable write and any subset of the writes in flight. Each row is thus a
+//! regular register, which allows every behavior of three replicas and more. For example, a row
+//! returned by one read may be missing from the next until it is rewritten. A multi-row read must
+//! return everything that was durable at the earliest time it could have been issued, and may
+//! return anything in flight when it ends. The lease row and the core leases are linearizable, and
+//! writes to them have known outcomes. Conditional writes with unknown outcomes are covered by
+//! `world.rs`, with the same state machines.
 //!
-//! **Time** is what the timed leases make of it: when a claimant's wait is over, the leases that they saw have run out. That this
-//! is so on clocks that are as bad as the margin bears, `world/timed.rs` searches. With `bad_clock`
-//! it is not so.
+//! **Time** is reduced to the guarantee of the timed leases: when a claimant's wait ends, the
+//! leases that it observed have expired. `world/timed.rs` verifies this for the worst clocks that
+//! the margin allows. `bad_clock` removes the guarantee.
 //!
-//! **Clients** send each message until it is acknowledged, to any owner.
+//! **Clients** send each message to any owner until it is acknowledged.
 //!
-//! **Crashes** need no step of their own: a process that never moves again has crashed.
+//! **Crashes** need no step of their own, because a process that takes no further steps has
+//! crashed.
 //!
-//! **What must hold** stands in `check.rs`.
+//! **Invariants** are in `check.rs`.
 
 mod check;
 mod claimant;
@@ -38,26 +40,26 @@ use wire::{Durability, Epoch, NodeId, Position, RegionId, Slot};
 
 use crate::search::{Model, Step};
 
-/// How much of everything.
+/// Limits on the size of the state space.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     pub(crate) slots: u64,
     pub(crate) epochs: u64,
     pub(crate) messages: usize,
-    /// The region of each process that tries to take the shard, once: 0 or 1. Those of one region
-    /// stand together.
+    /// The region (0 or 1) of each process that makes one attempt to claim the shard. Processes in
+    /// the same region are adjacent.
     pub(crate) claimants: &'static [usize],
-    /// Leases do not end when they should.
+    /// Whether leases may fail to expire on time.
     pub(crate) bad_clock: bool,
-    /// Owners may let go.
+    /// Whether owners may release the shard.
     pub(crate) releases: bool,
-    /// Owners ask the store about everything that was not sent in their own term.
+    /// Whether owners query the store for every message that was not sent in their own term.
     pub(crate) forgetful: bool,
-    /// A consumer reads the log in this region.
+    /// The region in which a consumer reads the log, if any.
     pub(crate) reader: Option<usize>,
 }
 
-/// What is wrong with the drivers or the store.
+/// A deliberate bug in the drivers or the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mutant {
     LastClaimedCounts,
@@ -65,7 +67,7 @@ pub(crate) enum Mutant {
     CoresListedBeforeTheEpoch,
     NoLeaseCheck,
     NoLocalFence,
-    DedupeTableBelieved,
+    DedupeTableTrusted,
     WallClockStamps,
     NoDedupeInSalvage,
     OldRegionNotFenced,
@@ -90,37 +92,38 @@ const EPOCHS_MAX: u64 = 4;
 const PLACES: usize = (SLOTS_MAX * EPOCHS_MAX) as usize;
 const MESSAGES_MAX: usize = 2;
 
-/// A set of places in the log, as bits, in (epoch, slot) order.
-type Places = u16;
+/// A bit set of log positions, in (epoch, slot) order.
+type PositionSet = u16;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct State {
     lease: Lease,
-    sites: [Site; 2],
-    /// Which message stands in the row of each place, from 1; 0: no such row is under way.
+    sites: [RegionStore; 2],
+    /// The message in the row at each position, numbered from 1. 0 if no such row has been written.
     content: [u8; PLACES],
-    /// Projections under way: where the memory of sends says that each message is.
-    dedupe: [Places; MESSAGES_MAX],
-    /// Committed marks under way.
+    /// Dedupe rows in flight: the positions that they record for each message.
+    dedupe: [PositionSet; MESSAGES_MAX],
+    /// Committed marks in flight.
     marks: u32,
     actors: Vec<Actor>,
     cores: Vec<Core>,
-    /// Clients were told so.
+    /// Whether each message has been acknowledged to its client.
     acked: [bool; MESSAGES_MAX],
-    /// Acknowledged, or served as committed at the start of a term.
-    committed: Places,
+    /// Positions that were acknowledged, or served as committed at the start of a term.
+    committed: PositionSet,
     reader: Option<Reader>,
 }
 
-/// A region's quorum.
+/// The state of one region's quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-struct Site {
-    /// Rows.
-    durable: Places,
+struct RegionStore {
+    /// The durable log rows.
+    durable: PositionSet,
     fence: u8,
-    /// Fences under way, a bit for each epoch.
+    /// Fence writes in flight, one bit per epoch.
     fences: u8,
-    /// What the memory of sends says of each message: a place and one; 0: nothing.
+    /// The durable dedupe row of each message: the bit index of its position plus one, or 0 if
+    /// there is none.
     dedupe: [u8; MESSAGES_MAX],
 }
 
@@ -129,7 +132,7 @@ struct Site {
 struct Core {
     registered: bool,
     broken: bool,
-    /// It has run out by any good clock.
+    /// Whether the lease has expired according to every correct clock.
     over: bool,
 }
 
@@ -137,11 +140,11 @@ struct Core {
 enum Actor {
     Claimant {
         machine: Box<Takeover>,
-        /// As it last read them.
+        /// The epoch starts as the claimant last read them.
         starts: Starts,
-        /// What the read of the tail must show.
-        must: Places,
-        /// Mutant only: who was registered before the lease was read.
+        /// Rows that the tail read must return.
+        must: PositionSet,
+        /// Mutant only: the cores that were registered before the lease row was read.
         listed: Option<u8>,
     },
     Owner(Box<Serving>),
@@ -155,9 +158,9 @@ struct Serving {
     starts: Starts,
     forks: Vec<Fork>,
     salvage: Option<Salvage>,
-    /// What the read of the old region must show.
-    must: Places,
-    /// Messages that were found there and are not offered yet, from the last.
+    /// Rows that the read of the old region must return.
+    must: PositionSet,
+    /// Messages found in the old region that have not been offered yet, in reverse order.
     stranded: Vec<u8>,
 }
 
@@ -165,7 +168,7 @@ struct Serving {
 struct Reader {
     consumer: Consumer,
     starts: Starts,
-    /// The epoch of the row that it took for each slot.
+    /// The epoch of the row consumed for each slot.
     view: [u8; SLOTS_MAX as usize],
 }
 
@@ -204,7 +207,7 @@ fn place(bit: usize) -> Position {
     Position { epoch: Epoch(bit as u64 / SLOTS_MAX + 1), slot: Slot(bit as u64 % SLOTS_MAX) }
 }
 
-fn places(of: Places) -> impl DoubleEndedIterator<Item = Position> {
+fn places(of: PositionSet) -> impl DoubleEndedIterator<Item = Position> {
     (0..PLACES).filter(move |bit| of & (1 << bit) != 0).map(place)
 }
 
@@ -266,8 +269,8 @@ impl Model for World {
         for (actor, what) in state.actors.iter().enumerate() {
             match what {
                 Actor::Claimant { machine, .. } => {
-                    // Those of a region that have not begun are all the same: one of them is enough
-                    // to consider.
+                    // Claimants in one region that have not started are interchangeable, so only
+                    // one needs to be explored.
                     let untouched = !state.cores[actor].registered;
                     let idle = &mut idle[self.bounds.claimants[actor]];
                     if !(untouched && *idle) {
@@ -289,7 +292,7 @@ impl Model for World {
         }
     }
 
-    /// Every message is acknowledged, the last possible epoch serves, and nothing is left to
+    /// Every message is acknowledged, the last allowed epoch is serving, and nothing is left to
     /// salvage.
     fn is_goal(&self, state: &State) -> bool {
         let last = state.lease.epoch == Epoch(self.bounds.epochs) && state.lease.sealed;
@@ -301,7 +304,7 @@ impl World {
     fn claimant(&self, actor: usize) -> Claimant {
         let clocks = ClockError { rate_ppm_max: 0, granularity: Duration::ZERO };
         let timing = Timing::new(Duration::from_secs(2), Duration::from_secs(1), clocks)
-            .expect("clocks are as told");
+            .expect("the margin is valid for perfect clocks");
         Claimant {
             nonce: nonce(actor),
             region: region(self.bounds.claimants[actor]),
@@ -311,8 +314,8 @@ impl World {
         }
     }
 
-    /// What the memory of sends may say of a message in a region: the place that ranks highest of
-    /// those that are there.
+    /// Returns the possible results of a dedupe lookup in a region. Each is the highest-ranked
+    /// position among the rows that have arrived there.
     fn remembered(&self, state: &State, site: usize, message: u8) -> Vec<Option<Position>> {
         let index = usize::from(message) - 1;
         let durable = state.sites[site].dedupe[index];
@@ -324,20 +327,21 @@ impl World {
         answers
     }
 
-    /// By (epoch, slot); by a clock of the older region that goes ahead, the older epoch wins.
+    /// Ranks positions by (epoch, slot). With wall-clock stamps, the old region's clock is ahead,
+    /// so the older epoch wins.
     fn rank(&self, at: Position) -> (u64, Slot) {
         let wall = self.mutant == Some(Mutant::WallClockStamps);
         (if wall { EPOCHS_MAX - at.epoch.0 } else { at.epoch.0 }, at.slot)
     }
 
-    /// Forgets what nobody can tell any more.
+    /// Discards state that can no longer be observed.
     fn reduce(&self, state: &mut State) {
         let fenced = |actor: usize, epoch: Epoch| {
             u64::from(state.sites[self.bounds.claimants[actor]].fence) > epoch.0
                 && self.mutant != Some(Mutant::NoLocalFence)
         };
-        // An owner that will find the fence whenever it looks acknowledges nothing more, and what
-        // it appends now it could have appended before.
+        // An owner that is certain to see the fence acknowledges nothing more, and anything that it
+        // appends now it could have appended earlier.
         let gone: Vec<usize> = (state.actors.iter().enumerate())
             .filter(|(actor, what)| matches!(what, Actor::Owner(serving) if fenced(*actor, serving.owner.epoch())))
             .map(|(actor, _)| actor)
@@ -346,7 +350,7 @@ impl World {
             state.actors[actor] = Actor::Gone;
         }
         for site in &mut state.sites {
-            // Fences that are not over the one that is there.
+            // Drop in-flight fences that do not exceed the current one.
             site.fences &= u8::MAX.checked_shl(u32::from(site.fence) + 1).unwrap_or(0);
         }
     }
@@ -358,9 +362,10 @@ impl State {
         (message != 0).then(|| LogRow { at, frame: frame(message) })
     }
 
-    /// The rows that a read from `from` on may show, as far as they count by these starts and have
-    /// no hole: one answer for each place where it may end.
-    fn readings(&self, from: Slot, starts: &Starts, must: Places) -> Vec<Vec<LogRow>> {
+    /// Returns the possible results of a read starting at `from`, restricted to consecutive rows
+    /// that are valid according to `starts`. There is one result for each position at which the
+    /// read may end.
+    fn readings(&self, from: Slot, starts: &Starts, must: PositionSet) -> Vec<Vec<LogRow>> {
         let mut readings = Vec::new();
         let mut rows = Vec::new();
         for slot in (from.0..SLOTS_MAX).map(Slot) {

@@ -1,5 +1,6 @@
-//! Breadth-first search, so that the first violation found has a shortest trace. States are kept as
-//! 128-bit fingerprints; parents are kept too, so that a trace can be told.
+//! Breadth-first search of a model's states, so that the first violation found has a shortest
+//! trace. Visited states are stored as 128-bit fingerprints, with their parents for reconstructing
+//! the trace.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fmt::Debug;
@@ -7,15 +8,16 @@ use std::hash::{BuildHasherDefault, Hash, Hasher};
 
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 
-/// What is searched.
+/// A state machine to check.
 pub(crate) trait Model {
     type State: Clone + Hash;
     type Action: Copy + Debug;
 
     fn start(&self) -> Self::State;
-    /// Every step that can be taken; a step may be a violation.
+    /// Adds every possible step from `state` to `found`. A step may result in a violation.
     fn steps(&self, state: &Self::State, found: &mut Vec<Step<Self::State, Self::Action>>);
-    /// A state worth having reached: a search that never does has checked nothing.
+    /// Returns whether `state` is a goal. A search that never reaches a goal has not checked
+    /// anything useful.
     fn is_goal(&self, state: &Self::State) -> bool;
 }
 
@@ -27,7 +29,7 @@ pub(crate) struct Step<S, A> {
 #[derive(Debug)]
 pub(crate) struct Violation<A> {
     pub(crate) what: String,
-    /// From the start to the violation.
+    /// The actions from the initial state to the violation.
     pub(crate) trace: Vec<A>,
 }
 
@@ -36,16 +38,16 @@ pub(crate) struct Outcome<A> {
     pub(crate) states: usize,
     pub(crate) steps: u64,
     pub(crate) depth: usize,
-    /// States for which [`Model::is_goal`].
+    /// Number of states that satisfy [`Model::is_goal`].
     pub(crate) goals: usize,
     pub(crate) violation: Option<Violation<A>>,
 }
 
-/// Searches everything; stops at the first violation. Panics over `states_max`, for then the bounds
-/// are wrong.
+/// Explores all reachable states and stops at the first violation. Panics after `states_max`
+/// states, which indicates that the bounds are too large.
 pub(crate) fn search<M: Model>(model: &M, states_max: usize) -> Outcome<M::Action> {
-    let mut seen: HashSet<u128, BuildHasherDefault<Taken>> = HashSet::default();
-    let mut told: Vec<(u32, Option<M::Action>)> = vec![(0, None)];
+    let mut seen: HashSet<u128, BuildHasherDefault<IdentityHasher>> = HashSet::default();
+    let mut parents: Vec<(u32, Option<M::Action>)> = vec![(0, None)];
     let mut scratch = Vec::with_capacity(1024);
     let mut found = Vec::new();
     let (mut steps, mut depth, mut goals) = (0, 0, 0);
@@ -61,15 +63,15 @@ pub(crate) fn search<M: Model>(model: &M, states_max: usize) -> Outcome<M::Actio
                 steps += 1;
                 match step.to {
                     Err(what) => {
-                        let mut trace = trace(&told, index);
+                        let mut trace = trace(&parents, index);
                         trace.push(step.action);
                         let violation = Some(Violation { what, trace });
                         return Outcome { states: seen.len(), steps, depth, goals, violation };
                     }
                     Ok(to) => {
                         if seen.insert(fingerprint(&to, &mut scratch)) {
-                            told.push((index, Some(step.action)));
-                            next.push((to, told.len() as u32 - 1));
+                            parents.push((index, Some(step.action)));
+                            next.push((to, parents.len() as u32 - 1));
                         }
                     }
                 }
@@ -82,16 +84,16 @@ pub(crate) fn search<M: Model>(model: &M, states_max: usize) -> Outcome<M::Actio
     Outcome { states: seen.len(), steps, depth, goals, violation: None }
 }
 
-/// Whether from every state that can be reached one can be reached in which all is done. Ok: how
-/// many states there are; otherwise a shortest trace into a state from which there is no way. A
-/// violation on the way is one, too.
+/// Checks that a state satisfying `is_done` is reachable from every reachable state. Returns the
+/// number of states, or a shortest trace to a state that cannot finish. Any other violation
+/// encountered is also returned as an error.
 pub(crate) fn can_always_finish<M: Model>(
     model: &M,
     is_done: impl Fn(&M::State) -> bool,
     states_max: usize,
 ) -> Result<usize, Violation<M::Action>> {
-    let mut seen: HashMap<u128, u32, BuildHasherDefault<Taken>> = HashMap::default();
-    let mut told: Vec<(u32, Option<M::Action>)> = vec![(0, None)];
+    let mut seen: HashMap<u128, u32, BuildHasherDefault<IdentityHasher>> = HashMap::default();
+    let mut parents: Vec<(u32, Option<M::Action>)> = vec![(0, None)];
     let mut from: Vec<Vec<u32>> = vec![Vec::new()];
     let (mut scratch, mut found, mut done) = (Vec::with_capacity(1024), Vec::new(), Vec::new());
     let start = model.start();
@@ -104,38 +106,38 @@ pub(crate) fn can_always_finish<M: Model>(
         model.steps(&state, &mut found);
         for step in found.drain(..) {
             let to = step.to.map_err(|what| {
-                let trace = trace(&told, index).into_iter().chain([step.action]).collect();
+                let trace = trace(&parents, index).into_iter().chain([step.action]).collect();
                 Violation { what, trace }
             })?;
-            let next = told.len() as u32;
+            let next = parents.len() as u32;
             let there = *seen.entry(fingerprint(&to, &mut scratch)).or_insert(next);
             if there == next {
-                told.push((index, Some(step.action)));
+                parents.push((index, Some(step.action)));
                 from.push(Vec::new());
                 queue.push_back((to, next));
             }
             from[there as usize].push(index);
         }
-        assert!(told.len() <= states_max, "more than {states_max} states");
+        assert!(parents.len() <= states_max, "more than {states_max} states");
     }
-    let mut hopeful = vec![false; told.len()];
+    let mut can_finish = vec![false; parents.len()];
     while let Some(index) = done.pop() {
-        if !std::mem::replace(&mut hopeful[index as usize], true) {
+        if !std::mem::replace(&mut can_finish[index as usize], true) {
             done.extend(&from[index as usize]);
         }
     }
-    match hopeful.iter().position(|hopeful| !hopeful) {
-        None => Ok(told.len()),
+    match can_finish.iter().position(|can_finish| !can_finish) {
+        None => Ok(parents.len()),
         Some(stuck) => Err(Violation {
-            what: "from here there is no way to finish".into(),
-            trace: trace(&told, stuck as u32),
+            what: "no finished state is reachable from here".into(),
+            trace: trace(&parents, stuck as u32),
         }),
     }
 }
 
-/// Walks at random from the start until nothing is left to do, for bounds too large to search:
-/// returns how many steps were taken and how many walks reached a goal, or the first violation. The
-/// same seed takes the same walks.
+/// Takes random walks from the initial state until no step is possible, for bounds too large to
+/// search exhaustively. Returns the number of steps taken, the number of walks that reached a goal,
+/// and the first violation. The same seed produces the same walks.
 pub(crate) fn walk<M: Model>(
     model: &M,
     seed: u64,
@@ -147,7 +149,7 @@ pub(crate) fn walk<M: Model>(
         let mut state = model.start();
         let mut trace = Vec::new();
         let mut reached = false;
-        // Late and repeated writes can go round for ever.
+        // Delayed and repeated writes can cycle forever.
         while trace.len() < WALK_STEPS_MAX {
             model.steps(&state, &mut found);
             if found.is_empty() {
@@ -171,9 +173,9 @@ pub(crate) fn walk<M: Model>(
 
 const WALK_STEPS_MAX: usize = 200;
 
-fn trace<A: Copy>(told: &[(u32, Option<A>)], mut index: u32) -> Vec<A> {
+fn trace<A: Copy>(parents: &[(u32, Option<A>)], mut index: u32) -> Vec<A> {
     let mut trace = Vec::new();
-    while let (parent, Some(action)) = told[index as usize] {
+    while let (parent, Some(action)) = parents[index as usize] {
         trace.push(action);
         index = parent;
     }
@@ -188,7 +190,7 @@ fn fingerprint<S: Hash>(state: &S, scratch: &mut Vec<u8>) -> u128 {
     xxh3_128(scratch)
 }
 
-/// Collects what is hashed, to hash it at once and to 128 bits.
+/// A `Hasher` that collects its input, so that it can be hashed to 128 bits in one call.
 struct AsBytes<'a>(&'a mut Vec<u8>);
 
 impl Hasher for AsBytes<'_> {
@@ -196,17 +198,17 @@ impl Hasher for AsBytes<'_> {
         self.0.extend_from_slice(bytes);
     }
     fn finish(&self) -> u64 {
-        unreachable!("the bytes are what is wanted")
+        unreachable!("only the collected bytes are used")
     }
 }
 
-/// A fingerprint is as good a hash as any.
+/// Uses a fingerprint directly as the hash.
 #[derive(Default)]
-pub(crate) struct Taken(u64);
+pub(crate) struct IdentityHasher(u64);
 
-impl Hasher for Taken {
+impl Hasher for IdentityHasher {
     fn write(&mut self, _: &[u8]) {
-        unreachable!("only fingerprints are kept")
+        unreachable!("only fingerprints are hashed")
     }
     fn write_u128(&mut self, fingerprint: u128) {
         self.0 = fingerprint as u64;

@@ -1,18 +1,21 @@
-//! The model: claimants and owners that run the production machines, over a nasty store.
+//! The shard model: claimants and owners run the production state machines against an adversarial
+//! store.
 //!
-//! **The store.** Three replicas, quorum two. A write is issued to all three and then arrives at each whenever it likes, or
-//! never. It arrives *when somebody looks*: a read of a replica chooses which of the writes under
-//! way have arrived there by then, and a write that is reported durable chooses which two replicas
-//! have it. Since an arrival that nobody has looked at cannot be told from one that has not
-//! happened, this leaves out no behaviour, and many fewer states to search. A quorum read takes its
-//! two replicas one after the other, with anything in between. The lease row is one linearizable
-//! register (Paxos inside is not modelled); a conditional write may be reported as unknown and land
-//! at any time later.
+//! **The store** has three replicas and a quorum of two. A write is issued to all three and arrives
+//! at each at an arbitrary time, or never. Arrival is decided *lazily*: reading a replica chooses
+//! which in-flight writes have reached it, and reporting a write as durable chooses which two
+//! replicas have it. An unobserved arrival is indistinguishable from one that has not happened, so
+//! this loses no behavior and greatly reduces the number of states. A quorum read queries its two
+//! replicas one after the other, and any steps may occur in between. The lease row is a single
+//! linearizable register (its Paxos rounds are not modelled). A conditional write may have an
+//! unknown outcome and take effect at any later time.
 //!
-//! **Crashes** need no step of their own: a process that never moves again has crashed, a replica that is not asked is down.
+//! **Crashes** need no step of their own: a process that takes no further steps has crashed, and a
+//! replica that is never queried is down.
 //!
-//! **What must hold**: what was acknowledged, or served as committed at the start of a term, stays the row that counts for
-//! its slot: in the tail of every later takeover and by the starts in the lease row.
+//! **Invariant.** A row that was acknowledged, or served as committed at the start of a term,
+//! remains the valid row for its slot, both in the tail of every later takeover and according to
+//! the epoch starts in the lease row.
 
 mod claimant;
 mod owner;
@@ -30,20 +33,21 @@ use wire::{Durability, Epoch, NodeId, Position, RegionId, Slot};
 pub(crate) use timed::Timed;
 
 use crate::search::{Model, Step};
-use timed::LifeState;
+use timed::IncarnationState;
 
-/// How much of everything.
+/// Limits on the size of the state space.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     pub(crate) slots: u64,
     pub(crate) epochs: u64,
-    /// Processes that try to take the shard, each once.
+    /// Number of processes that each make one attempt to claim the shard.
     pub(crate) claimants: usize,
-    /// Owners raise the checkpoint at any time.
+    /// Whether owners may advance the checkpoint at any time.
     pub(crate) checkpoints: bool,
-    /// With `fence = "lease"`; none: no process keeps a timed lease.
+    /// Bounds for `fence = "lease"`. If `None`, no process holds a timed lease.
     pub(crate) timed: Option<Timed>,
-    /// Search fewer states for the same answer: see [`State::reduce`] and the uses of this flag.
+    /// Whether to apply reductions that give the same result with fewer states. See
+    /// [`State::reduce`] and the uses of this flag.
     pub(crate) reduced: bool,
 }
 
@@ -53,7 +57,7 @@ impl Bounds {
     }
 }
 
-/// What is wrong with the drivers or the store.
+/// A deliberate bug in the drivers or the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mutant {
     NoFenceRead,
@@ -63,7 +67,7 @@ pub(crate) enum Mutant {
     SealNotConditional,
     AcksOutOfOrder,
     StartsReadBeforeClaim,
-    // Of the timed lease.
+    // Mutants of the timed lease.
     ClockBeforeAppend,
     LeaseStartAtTheReply,
     ShortWait,
@@ -86,45 +90,45 @@ pub(crate) struct World {
 
 const QUORUM: usize = 2;
 const EPOCHS_MAX: u64 = 4;
-/// Bits of [`Replica::asked`] for each actor: its read of the tail, and its reads of the fence.
+/// Number of bits per actor in [`Replica::asked`], for its tail read and its fence reads.
 const READS: usize = 9;
 
-/// Rows, as bits; in (slot, epoch) order.
+/// A bit set of log rows, in (slot, epoch) order.
 type Rows = u16;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct State {
     lease: Lease,
-    /// Sorted: they are interchangeable.
+    /// Kept sorted, because replicas are interchangeable.
     replicas: [Replica; 3],
-    /// Fence writes issued, a bit for each epoch.
+    /// Fence writes issued so far, one bit per epoch.
     fences: u8,
-    /// Row writes issued.
+    /// Row writes issued so far.
     rows: Rows,
-    /// Conditional writes with unknown outcome, still under way, by actor.
-    late: Vec<(u8, Late)>,
+    /// Conditional writes with an unknown outcome that are still in flight, with their actors.
+    late: Vec<(u8, PendingWrite)>,
     actors: Vec<Actor>,
-    /// The epoch of the row that is committed at each slot.
+    /// The epoch of the committed row in each slot.
     committed: Vec<Option<Epoch>>,
     checkpoint: Option<Position>,
-    /// Ticks since the start; lives, by actor.
+    /// Number of ticks since the start.
     now: u8,
-    lives: Vec<LifeState>,
+    lives: Vec<IncarnationState>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 struct Replica {
     fence: u8,
     rows: Rows,
-    /// Which quorum reads under way have been here.
+    /// Bit set of the unfinished quorum reads that have already queried this replica.
     asked: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-enum Late {
+enum PendingWrite {
     Claim { observed: Epoch },
     Seal { epoch: Epoch, start: Slot },
-    Renew { from: Beat },
+    RenewalOp { from: Beat },
     Break { incarnation: u8, beat: Beat },
     Release { epoch: Epoch, end: Slot },
 }
@@ -133,18 +137,18 @@ enum Late {
 enum Actor {
     Claimant {
         machine: Box<Takeover>,
-        /// What the replicas asked so far have of the tail.
+        /// The tail rows returned by the replicas queried so far.
         tail: Rows,
-        /// The checkpoint as it was when the marks might first be read.
+        /// The checkpoint at the earliest time at which the marks could have been read.
         checkpoint_ahead: Option<Position>,
-        /// Mutants only: the tail read too early, the starts read too early.
+        /// Mutants only: the tail and the epoch starts, read too early.
         early_tail: Option<Rows>,
         early_starts: Option<Starts>,
     },
     Owner {
         owner: Owner,
         reads: Vec<Read>,
-        /// Mutant only: durable and not acknowledged.
+        /// Mutant only: slots that are durable but not acknowledged.
         durable: u8,
     },
     Gone,
@@ -177,7 +181,7 @@ pub(crate) enum Action {
     ReadFenceAtOne(usize),
     WriteCheckpoint(usize),
     Tick,
-    Renew(usize),
+    RenewalOp(usize),
     RenewUnknown(usize),
     RenewLands(usize),
     ReadRenewed(usize),
@@ -198,7 +202,7 @@ fn bit(at: Position) -> usize {
     (at.slot.0 * EPOCHS_MAX + at.epoch.0 - 1) as usize
 }
 
-/// The frame that belongs at this place: no two places have the same.
+/// Returns a frame that is unique to this position.
 fn frame(at: Position) -> Bytes {
     let bit = bit(at);
     Bytes::from_static(&FRAMES[bit..=bit])
@@ -214,7 +218,7 @@ fn log_rows(rows: Rows, from: Slot) -> Vec<LogRow> {
 }
 
 fn subsets(of: Rows) -> impl Iterator<Item = Rows> {
-    // Counts down through the submasks.
+    // Enumerates the submasks in descending order.
     let mut next = Some(of);
     std::iter::from_fn(move || {
         let this = next?;
@@ -261,8 +265,8 @@ impl Model for World {
         for (actor, what) in state.actors.iter().enumerate() {
             match what {
                 Actor::Claimant { machine, .. } => {
-                    // Those that have not begun are all the same: one of them is enough to
-                    // consider.
+                    // Claimants that have not started are interchangeable, so only one needs to be
+                    // explored.
                     let untouched = **machine == Takeover::new(self.claimant(actor));
                     let kind = usize::from(self.fence_mode(actor) == FenceMode::Lease);
                     if !(untouched && idle[kind]) {
@@ -276,7 +280,7 @@ impl Model for World {
                 Actor::Gone => {}
             }
         }
-        // These two break what the reduction relies on.
+        // These two mutants violate the assumptions of the reduction.
         let reducible =
             !matches!(self.mutant, Some(Mutant::FenceNotMax | Mutant::SealNotConditional));
         for step in found.iter_mut() {
@@ -294,7 +298,7 @@ impl Model for World {
         }
     }
 
-    /// Every slot is committed, and the last possible epoch serves or has served.
+    /// Every slot is committed, and the last allowed epoch has started serving.
     fn is_goal(&self, state: &State) -> bool {
         let last = Epoch(self.bounds.epochs);
         state.committed.iter().all(Option::is_some) && state.lease.starts.get(last).is_some()
@@ -325,12 +329,13 @@ impl World {
         }
     }
 
-    /// Whether anybody reads the fence.
+    /// Returns whether any owner reads the fence.
     fn fence_counts(&self) -> bool {
         self.bounds.timed.is_none_or(|timed| timed.mixed)
     }
 
-    /// These acknowledge when nobody should.
+    /// Returns `false` for mutants that acknowledge after their lease has ended, which the
+    /// reduction would hide.
     fn time_is_reducible(&self) -> bool {
         !matches!(
             self.mutant,
@@ -338,32 +343,38 @@ impl World {
         )
     }
 
-    /// A conditional write of which nobody knows what became.
-    fn land(&self, state: &State, index: usize, (actor, late): (u8, Late), found: &mut Steps) {
+    /// Applies a conditional write whose outcome was reported as unknown.
+    fn land(
+        &self,
+        state: &State,
+        index: usize,
+        (actor, late): (u8, PendingWrite),
+        found: &mut Steps,
+    ) {
         let actor = usize::from(actor);
         let mut to = state.clone();
         to.late.remove(index);
         let action = match late {
-            Late::Claim { observed } => {
+            PendingWrite::Claim { observed } => {
                 to.lease = to
                     .lease
                     .claimed(observed, &self.nodes[actor], nonce(actor), self.fence_mode(actor))
                     .unwrap_or(to.lease);
                 Action::ClaimLands(actor)
             }
-            Late::Seal { epoch, start } => {
+            PendingWrite::Seal { epoch, start } => {
                 self.seal(&mut to, actor, epoch, start);
                 Action::SealLands(actor)
             }
-            Late::Renew { from } => {
+            PendingWrite::RenewalOp { from } => {
                 self.renewal_lands(&mut to, actor, from);
                 Action::RenewLands(actor)
             }
-            Late::Break { incarnation, beat } => {
+            PendingWrite::Break { incarnation, beat } => {
                 self.broken(&mut to, usize::from(incarnation), beat);
                 Action::BreakLands(actor)
             }
-            Late::Release { epoch, end } => {
+            PendingWrite::Release { epoch, end } => {
                 to.lease = to.lease.released_at(epoch, nonce(actor), end).unwrap_or(to.lease);
                 Action::ReleaseLands(actor)
             }

@@ -1,5 +1,5 @@
-//! `hearth admin`: what operators of a real deployment prepare with, before and beside the nodes:
-//! the authority of the mesh, the keys of the edges, the schema of the store, example files.
+//! `hearth admin`: sets up a deployment's certificate authority, edge signing keys, database schema
+//! and example configuration files.
 
 mod ca;
 mod keys;
@@ -47,10 +47,10 @@ enum Kind {
     Nodes,
 }
 
-/// Does it.
+/// Runs `hearth admin`.
 ///
 /// # Errors
-/// When it could not do what the command says.
+/// Returns the subcommand's error.
 pub(crate) fn run(options: Options) -> anyhow::Result<()> {
     match options.command {
         Command::Ca(options) => ca::run(&options),

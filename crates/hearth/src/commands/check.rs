@@ -1,4 +1,4 @@
-//! `hearth topology check`: is this a world, and what does it promise?
+//! `hearth topology check`: validates a world file and prints its guarantees.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -31,10 +31,10 @@ enum Verb {
     },
 }
 
-/// Checks it.
+/// Runs `hearth topology check`.
 ///
 /// # Errors
-/// When the file cannot be read or is not a world.
+/// Fails if the file cannot be read or is not a valid world.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let Verb::Check { file, json } = &options.verb;
     let name = file.display().to_string();
@@ -73,18 +73,21 @@ fn read(file: &std::path::Path) -> anyhow::Result<String> {
     cli_io::text::read(file)
 }
 
-/// What the tenant keeps when something is lost.
+/// Describes the failures that the tenant's acknowledged messages survive.
 fn survives(world: &World, tenant: &Tenant) -> String {
     let regions = world.zone(tenant.zone).map_or(0, |zone| zone.regions.len());
     match tenant.durability {
         Durability::MultiRegion => {
             let n = (regions.saturating_sub(1)) / 2;
             let any = if n == 1 { "any one region".to_owned() } else { format!("any {n} regions") };
-            format!("an acknowledged message survives the loss of {any} of {regions}; takeover is automatic")
+            format!(
+                "an acknowledged message survives the loss of {any} out of {regions}; takeover \
+             is automatic"
+            )
         }
         Durability::Region => {
-            "an acknowledged message survives the loss of any node of its home region; while that region is lost, its \
-             conversations wait"
+            "an acknowledged message survives the loss of any node in its home region; \
+             while that region is down, its conversations are unavailable"
                 .to_owned()
         }
     }
@@ -96,9 +99,10 @@ fn names(world: &World, regions: &[wire::RegionId]) -> Vec<String> {
 
 fn summary(world: &World) -> String {
     let mut out = String::new();
-    let mut say = |line: String| writeln!(out, "{line}").expect("a String takes everything");
-    say(format!("{}: a valid world", world.name));
-    say(format!("  {} regions", world.regions.len()));
+    let mut print_line =
+        |line: String| writeln!(out, "{line}").expect("writing to a String cannot fail");
+    print_line(format!("{}: a valid world", world.name));
+    print_line(format!("  {} regions", world.regions.len()));
     for region in &world.regions {
         let successors = names(world, &region.successors).join(", ");
         let after = if successors.is_empty() {
@@ -106,25 +110,28 @@ fn summary(world: &World) -> String {
         } else {
             format!(", successors {successors}")
         };
-        say(format!("    {}: {} cores, {} edges{after}", region.name, region.cores, region.edges));
+        print_line(format!(
+            "    {}: {} cores, {} edges{after}",
+            region.name, region.cores, region.edges
+        ));
     }
-    say(format!("  {} zones", world.zones.len()));
+    print_line(format!("  {} zones", world.zones.len()));
     for zone in &world.zones {
         let transit = match zone.transit {
-            Transit::Allow => "edges elsewhere may carry its frames",
-            Transit::Deny => "clients elsewhere are sent inside",
+            Transit::Allow => "edges outside the zone may forward its traffic",
+            Transit::Deny => "clients outside the zone are redirected to its edges",
         };
         let shards = zone.shards;
-        say(format!(
-            "    {}: {}; {shards} shards a home; {transit}",
+        print_line(format!(
+            "    {}: {}; {shards} shards per home region; {transit}",
             zone.name,
             names(world, &zone.regions).join(", ")
         ));
     }
-    say(format!("  {} tenants", world.tenants.len()));
+    print_line(format!("  {} tenants", world.tenants.len()));
     for tenant in &world.tenants {
         let zone = world.zone(tenant.zone).map_or("?", |zone| zone.name.as_str());
-        say(format!(
+        print_line(format!(
             "    {}: zone {zone}, {}: {}",
             tenant.id,
             tenant.durability,
@@ -158,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_shipped_world_is_summed_up() {
+    fn every_built_in_world_has_a_summary() {
         for (name, _) in topology::world::SHIPPED {
             let world = World::shipped(name).unwrap();
             let summary = summary(&world);
@@ -169,12 +176,13 @@ mod tests {
             assert_eq!(facts(&world)["valid"], true);
         }
         assert!(
-            summary(&World::default_world()).contains("survives the loss of any one region of 3")
+            summary(&World::default_world())
+                .contains("survives the loss of any one region out of 3")
         );
     }
 
     #[test]
-    fn a_broken_world_and_a_missing_file_are_errors() {
+    fn an_invalid_world_and_a_missing_file_are_errors() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("world.toml");
         std::fs::write(&file, "name = 7").unwrap();

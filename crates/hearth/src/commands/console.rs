@@ -1,5 +1,5 @@
-//! `hearth console`: where the console is, and the secret that its orders need. The secret never
-//! goes into the URL: browsers and process lists keep that.
+//! `hearth console`: prints the console's URL and the token required for admin commands. The token
+//! is never put in the URL, where browser history and process lists would expose it.
 
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
@@ -32,10 +32,10 @@ pub(crate) struct Options {
     data: DataDir,
 }
 
-/// Prints both.
+/// Prints the URL and the token.
 ///
 /// # Errors
-/// When no local mesh runs, or the secret cannot be read.
+/// Fails if no local mesh is running or the token file cannot be read.
 pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let (admin, secret) = locate(&options).await?;
     let url = format!("{admin}/console/");
@@ -52,7 +52,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// An admin endpoint, and its secret.
+/// Returns an admin endpoint and its token.
 async fn locate(options: &Options) -> anyhow::Result<(String, Option<String>)> {
     if let Some(admin) = &options.admin {
         let Some(file) = &options.token_file else { return Ok((admin.clone(), None)) };
@@ -60,7 +60,7 @@ async fn locate(options: &Options) -> anyhow::Result<(String, Option<String>)> {
         return Ok((admin.clone(), Some(secret.trim().to_owned())));
     }
     let dir = options.data.path()?;
-    // The record of a mesh outlives `kill -9`: ask whether it runs.
+    // The discovery file survives `kill -9`, so check that the mesh is actually running.
     Control::open(&dir)?.regions().await?;
     let mesh = LocalMesh::find(&dir)?;
     let region = mesh.regions.first().context("the mesh has no region")?;

@@ -1,4 +1,4 @@
-//! `hearth conversation`: give a conversation another home while people write in it.
+//! `hearth conversation`: moves a conversation to another home region while it stays in use.
 
 use clap::{Args, Subcommand};
 use cli_io::out;
@@ -42,10 +42,10 @@ struct Move {
     data: DataDir,
 }
 
-/// Does what `hearth conversation` says.
+/// Runs `hearth conversation`.
 ///
 /// # Errors
-/// When it could not be done.
+/// Fails if the mesh is unreachable or rejects the move.
 pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let Verb::Move(asked) = options.verb;
     let command = format!("/conversations/{}/move/{}", asked.conversation, asked.to);
@@ -61,7 +61,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         out::json(&moved)?;
     } else {
         out::line(format_args!(
-            "{}: lives in {} now, in shard {}",
+            "{}: moved to {}, shard {}",
             moved.conversation_id, moved.region, moved.shard
         ))?;
     }

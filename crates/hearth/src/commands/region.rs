@@ -1,5 +1,5 @@
-//! `hearth region`, `hearth node` and `hearth link`: lose a part of the mesh on purpose, before it
-//! happens by itself.
+//! `hearth region`, `hearth node` and `hearth link`: inspect and fail over regions, and simulate
+//! failures for drills.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -149,10 +149,11 @@ struct LinkEnds {
     common: Common,
 }
 
-/// Does what `hearth region` says.
+/// Runs `hearth region`.
 ///
 /// # Errors
-/// When it could not be done.
+/// Fails if the mesh is unreachable or rejects the command, or if a failover requires
+/// `--accept-loss`.
 pub(crate) async fn region(options: RegionOptions) -> anyhow::Result<()> {
     match options.verb {
         RegionVerb::Status { name, common } => status(name.as_deref(), &common).await,
@@ -169,10 +170,10 @@ pub(crate) async fn region(options: RegionOptions) -> anyhow::Result<()> {
     }
 }
 
-/// Does what `hearth node` says.
+/// Runs `hearth node`.
 ///
 /// # Errors
-/// When it could not be done.
+/// Fails if the local mesh is not running or rejects the command.
 pub(crate) async fn node(options: NodeOptions) -> anyhow::Result<()> {
     let (node, verb, done) = match options.verb {
         NodeVerb::Kill(node) => (node, "kill", "killed"),
@@ -187,10 +188,10 @@ pub(crate) async fn node(options: NodeOptions) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Does what `hearth link` says.
+/// Runs `hearth link`.
 ///
 /// # Errors
-/// When it could not be done.
+/// Fails if the local mesh is not running or rejects the command.
 pub(crate) async fn link(options: LinkOptions) -> anyhow::Result<()> {
     let (ends, verb) = match options.verb {
         LinkVerb::Cut(ends) => (ends, "cut"),
@@ -204,7 +205,7 @@ pub(crate) async fn link(options: LinkOptions) -> anyhow::Result<()> {
             "{} - {}: {}",
             link.a,
             link.b,
-            if link.cut { "cut" } else { "whole" }
+            if link.cut { "cut" } else { "connected" }
         ))?;
     }
     Ok(())
@@ -221,7 +222,7 @@ async fn change(named: &RegionName, verb: &str, done: &str) -> anyhow::Result<()
         out::json(&region)?;
     } else {
         out::line(format_args!(
-            "{}: {done} in {:.1} s; it is {} now",
+            "{}: {done} in {:.1} s; state: {}",
             region.name,
             seconds(began),
             region.state
@@ -250,8 +251,9 @@ async fn fail(
         return Ok(());
     }
     anyhow::bail!(
-        "nothing has changed: {name} is lost. Bring it back, or go on without what would be missing: it comes back, flagged as \
-         recovered, when the region does. For that say --accept-loss"
+        "no changes were made, because {name} is down. Restore the region, or use \
+         --accept-loss to fail over without the missing messages. They are restored, \
+         flagged as recovered, when the region returns"
     )
 }
 
@@ -263,10 +265,11 @@ fn outlook(status: &FailoverStatus, seconds: f64) -> Vec<String> {
             (frames, Some(window)) => {
                 let window = Duration::from_millis(window).as_secs_f64();
                 format!(
-                    "{frames} frames at least, and what was acknowledged in the last {window:.1} s"
+                    "at least {frames} frames, plus messages acknowledged in the last \
+                     {window:.1} s"
                 )
             }
-            (frames, None) => format!("{frames} frames at least: nothing has ever come over"),
+            (frames, None) => format!("at least {frames} frames; nothing was ever replicated"),
         };
         lines.push(format!(
             "{:<24}{:<14}{missing}",
@@ -276,7 +279,7 @@ fn outlook(status: &FailoverStatus, seconds: f64) -> Vec<String> {
     }
     if status.decided {
         lines.push(format!(
-            "{}: done in {seconds:.1} s, in {}",
+            "{}: completed in {seconds:.1} s; zones: {}",
             status.region,
             status.zones.join(", ")
         ));
@@ -307,7 +310,7 @@ async fn status(name: Option<&str>, common: &Common) -> anyhow::Result<()> {
 
 fn table(regions: &[RegionStatus]) -> Vec<String> {
     let mut lines =
-        vec![format!("{:<14}{:<10}{:<18}{:<14}owns shards", "region", "state", "zones", "node")];
+        vec![format!("{:<14}{:<10}{:<18}{:<14}shards owned", "region", "state", "zones", "node")];
     for region in regions {
         let facts =
             format!("{:<14}{:<10}{:<18}", region.name, region.state, region.zones.join(" "));
@@ -328,7 +331,7 @@ fn table(regions: &[RegionStatus]) -> Vec<String> {
                 ),
             };
             if forks > 0 {
-                right += &format!("; {forks} to be salvaged");
+                right += &format!("; forks to salvage: {forks}");
             }
             right += &format!("; {} peers up", node.peers_up);
             lines.push(format!("{left:<42}{:<14}{right}", node.node));
@@ -337,7 +340,7 @@ fn table(regions: &[RegionStatus]) -> Vec<String> {
             lines.push(format!("{:<14}store: {why}", ""));
         }
         if !region.cut_from.is_empty() {
-            lines.push(format!("{:<14}cut from {}", "", region.cut_from.join(", ")));
+            lines.push(format!("{:<14}links cut: {}", "", region.cut_from.join(", ")));
         }
     }
     lines
@@ -389,14 +392,14 @@ mod tests {
         };
         let lines = table(&[up, killed]);
         assert_eq!(lines.len(), 7);
-        assert!(lines[4].ends_with("cut from ap-south"), "{lines:?}");
+        assert!(lines[4].ends_with("links cut: ap-south"), "{lines:?}");
         assert!(lines[6].ends_with("store: the disk is full"), "{lines:?}");
         assert!(
             lines[1].starts_with("eu-west       up") && lines[1].contains("3 sessions"),
             "{lines:?}"
         );
         assert!(
-            lines[2].contains("r1/core/1     2, highest epoch 7; 1 to be salvaged"),
+            lines[2].contains("r1/core/1     2, highest epoch 7; forks to salvage: 1"),
             "{lines:?}"
         );
         assert!(lines[3].contains("none; 8 peers up"), "{lines:?}");

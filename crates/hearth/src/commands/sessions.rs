@@ -1,4 +1,4 @@
-//! `hearth sessions`: end the sessions of a user or of a tenant.
+//! `hearth sessions`: closes the sessions of a user or a tenant.
 
 use clap::{Args, Subcommand};
 use cli_io::out;
@@ -43,10 +43,10 @@ struct End {
     data: DataDir,
 }
 
-/// Does what `hearth sessions` says.
+/// Runs `hearth sessions`.
 ///
 /// # Errors
-/// When it could not be done.
+/// Fails if the mesh is unreachable or rejects the command.
 pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let Verb::End(asked) = options.verb;
     let mut query = format!("tenant={}", encode(&asked.tenant));
@@ -60,7 +60,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     if asked.json {
         out::json(&ended)?;
     } else {
-        out::line(format_args!("ended {} sessions", ended.sessions))?;
+        out::line(format_args!("closed {} sessions", ended.sessions))?;
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! `hearth sim`: the simulator. It replaces functions of libc, so it is a program of its own, which
-//! lies beside this one.
+//! `hearth sim`: launches the simulator. The simulator overrides libc functions, so it is a
+//! separate executable in the same directory as `hearth`.
 
 use std::env;
 use std::ffi::OsString;
@@ -9,7 +9,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, bail};
 
-/// The program, beside this one.
+/// File name of the simulator's executable.
 const PROGRAM: &str = "hearth-sim";
 
 /// Run the deterministic simulator: failure scenarios, random faults and replays from a seed
@@ -24,12 +24,14 @@ pub(crate) struct Options {
     args: Vec<OsString>,
 }
 
-/// Becomes the simulator.
+/// Replaces this process with the simulator.
 ///
 /// # Errors
-/// When it is not there, or cannot be started.
+/// Fails if the simulator has not been built or cannot be started.
 pub(crate) fn run(options: Options) -> anyhow::Result<()> {
-    let program = env::current_exe().context("where this program is")?.with_file_name(PROGRAM);
+    let program = env::current_exe()
+        .context("cannot find the path of this executable")?
+        .with_file_name(PROGRAM);
     if !program.exists() {
         bail!("the simulator is not built; build it with: {}", build_command(&program));
     }

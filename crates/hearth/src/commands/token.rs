@@ -1,4 +1,4 @@
-//! `hearth token`: who a user is, for the local mesh.
+//! `hearth token`: issues identity tokens for the local mesh.
 
 use cli_io::out;
 use control_api::access;
@@ -32,18 +32,20 @@ pub(crate) struct Options {
     data: DataDir,
 }
 
-/// Signs it. The mesh need not run, if it once did.
+/// Signs and prints a token. The mesh must have been started once, but need not be running.
 ///
 /// # Errors
-/// When there is no mesh, no key, or no such tenant.
+/// Fails if the mesh's data directory, its signing key or the tenant does not exist.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    anyhow::ensure!(!options.user.is_bot(), "ids that begin with bot: or hook: are reserved");
+    anyhow::ensure!(!options.user.is_bot(), "user IDs that start with bot: or hook: are reserved");
     let dir = options.data.path()?;
     let known = access::tenants(&dir)?;
     let tenant = match &options.tenant {
         Some(tenant) if known.contains(tenant) => tenant,
-        Some(tenant) => anyhow::bail!("no tenant {tenant:?}; this mesh has: {}", known.join(", ")),
-        None => known.first().ok_or_else(|| anyhow::anyhow!("this mesh has no tenant"))?,
+        Some(tenant) => {
+            anyhow::bail!("unknown tenant {tenant:?}; available tenants: {}", known.join(", "))
+        }
+        None => known.first().ok_or_else(|| anyhow::anyhow!("this mesh has no tenants"))?,
     };
     let tenant = TenantId::new(tenant)?;
     let now_ms = tasks::clock::unix_ms();

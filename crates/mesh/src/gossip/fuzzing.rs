@@ -1,4 +1,4 @@
-//! A node that hears gossip, for `tests/fuzz`.
+//! A gossip receiver for `tests/fuzz`.
 
 use std::net::SocketAddr;
 
@@ -6,22 +6,22 @@ use bytes::Bytes;
 use wire::{NodeId, RegionId};
 
 use super::Member;
-use super::belief::Senses;
+use super::filter::LocalView;
 use super::pool::{Pool, Scope};
 use crate::options::Timings;
 
-/// `r1/core/1`, with `r1/core/2` as its only neighbour.
+/// The node `r1/core/1`, whose only peer is `r1/core/2`.
 pub struct Listener(Pool);
 
-/// Whoever hears nobody itself believes all that is possible.
-struct Credulous;
+/// A view without healthy links, so that every plausible update is accepted.
+struct NoLinksView;
 
-impl Senses for Credulous {
+impl LocalView for NoLinksView {
     fn admits(&self, node: &NodeId) -> bool {
         node.region == RegionId(1)
     }
 
-    fn hears(&self, _node: &NodeId) -> bool {
+    fn has_healthy_link(&self, _node: &NodeId) -> bool {
         false
     }
 
@@ -31,7 +31,7 @@ impl Senses for Credulous {
 }
 
 fn node(name: u8) -> NodeId {
-    format!("r1/core/{name}").parse().expect("a node's id")
+    format!("r1/core/{name}").parse().expect("a valid node id")
 }
 
 fn pool(name: u8) -> Pool {
@@ -41,23 +41,23 @@ fn pool(name: u8) -> Pool {
 }
 
 impl Listener {
-    /// It has heard nothing yet.
+    /// Creates a listener that has not received any gossip.
     #[must_use]
     pub fn new() -> Self {
         Self(pool(1))
     }
 
-    /// Hears a datagram of its neighbour, and returns whether it took it.
-    pub fn hear(&mut self, datagram: &[u8]) -> bool {
-        self.0.receive(&node(2), datagram, &Credulous).is_ok()
+    /// Processes a datagram from the peer and returns whether it was accepted.
+    pub fn receive_datagram(&mut self, datagram: &[u8]) -> bool {
+        self.0.receive(&node(2), datagram, &NoLinksView).is_ok()
     }
 
-    /// What it wants to send since it was last asked.
+    /// Returns the datagrams queued since the last call.
     pub fn answers(&mut self) -> Vec<(NodeId, Bytes)> {
         self.0.outgoing().collect()
     }
 
-    /// Whom it takes for alive.
+    /// Returns the members considered alive.
     pub fn members(&self) -> impl Iterator<Item = &NodeId> {
         self.0.members().map(|member| &member.node)
     }
@@ -69,10 +69,10 @@ impl Default for Listener {
     }
 }
 
-/// What the neighbour says while it joins, begins to drain, and leaves.
+/// Returns the datagrams that the peer sends while it joins, starts draining and leaves.
 #[must_use]
-pub fn said() -> Vec<Bytes> {
-    let (mut listener, mut neighbour, mut said) = (Listener::new(), pool(2), Vec::new());
+pub fn sample_datagrams() -> Vec<Bytes> {
+    let (mut listener, mut neighbour, mut samples) = (Listener::new(), pool(2), Vec::new());
     let steps: [fn(&mut Pool); 3] = [
         |pool| pool.announce(&node(1), SocketAddr::from(([127, 0, 0, 1], 1))),
         |pool| pool.set_draining(true),
@@ -87,14 +87,14 @@ pub fn said() -> Vec<Bytes> {
                 break;
             }
             for datagram in datagrams {
-                listener.hear(&datagram);
-                said.push(datagram);
+                listener.receive_datagram(&datagram);
+                samples.push(datagram);
             }
             for (_, answer) in listener.answers() {
-                // Its own pool takes it, or drops it: both are as in a mesh.
-                let _ = neighbour.receive(&node(1), &answer[1..], &Credulous);
+                // The peer's pool may accept or drop the datagram, as in a real mesh.
+                let _ = neighbour.receive(&node(1), &answer[1..], &NoLinksView);
             }
         }
     }
-    said
+    samples
 }

@@ -1,10 +1,11 @@
-//! How the rest of a node feeds the task of its gossip.
+//! The handle through which the rest of the node sends events to the gossip task.
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 use wire::NodeId;
 
-/// Events that wait for the gossip's task; one more datagram is dropped, as the network may.
+/// Capacity of the gossip task's event queue. Further datagrams are dropped, which SWIM tolerates
+/// as packet loss.
 const EVENTS_MAX: usize = 1024;
 
 pub(crate) enum Event {
@@ -13,7 +14,7 @@ pub(crate) enum Event {
         datagram: Bytes,
     },
     LinkUp(NodeId),
-    /// It has said by the end of its link that it stops.
+    /// The peer closed its link because it is shutting down.
     Left {
         peer: NodeId,
         incarnation: u64,
@@ -22,7 +23,7 @@ pub(crate) enum Event {
     Lie,
 }
 
-/// Feeds the gossip's task.
+/// Sends events to the gossip task.
 #[derive(Clone)]
 pub(crate) struct GossipHandle {
     events: mpsc::Sender<Event>,
@@ -34,27 +35,29 @@ impl GossipHandle {
         (Self { events }, received)
     }
 
-    /// Full: dropped.
+    /// Queues a received datagram, or drops it if the queue is full.
     pub(crate) fn datagram(&self, from: &NodeId, datagram: Bytes) {
         let _ = self.events.try_send(Event::Datagram { from: from.clone(), datagram });
     }
 
-    /// Full: the next announcement does it.
+    /// Reports a new link. If the queue is full, the next periodic announcement covers it.
     pub(crate) fn link_up(&self, peer: &NodeId) {
         let _ = self.events.try_send(Event::LinkUp(peer.clone()));
     }
 
-    /// Full: it is suspected, as one that died.
+    /// Reports that a peer has shut down. If the queue is full, the peer is detected as failed
+    /// instead.
     pub(crate) fn left(&self, peer: &NodeId, incarnation: u64) {
         let _ = self.events.try_send(Event::Left { peer: peer.clone(), incarnation });
     }
 
-    /// Full: one lie less.
+    /// Triggers one round of false gossip, unless the queue is full.
     pub(crate) fn lie(&self) {
         let _ = self.events.try_send(Event::Lie);
     }
 
-    /// Tells the others that this node leaves. Done when the datagrams are with the transport.
+    /// Announces that this node is leaving. Completes once the datagrams have been handed to the
+    /// transport.
     pub(crate) async fn leave(&self) {
         let (done, left) = oneshot::channel();
         if self.events.send(Event::Leave(done)).await.is_ok() {

@@ -1,4 +1,4 @@
-//! A node as the gossip knows it.
+//! A node's identity in the gossip protocol.
 
 use std::net::SocketAddr;
 
@@ -8,29 +8,30 @@ use wire::NodeId;
 
 use crate::incarnation;
 
-/// A node that was believed dead more often than this within an incarnation does not blame the
-/// network any more.
+/// Number of identity changes after which being declared dead is no longer attributed to the
+/// network, and the node raises its incarnation.
 const REJOINS_MAX: u32 = 3;
 
-/// No start is numbered further ahead of the clock than this, in milliseconds; others believe
-/// twice as much, because their clocks differ.
+/// Maximum lead over the clock to which a node may raise its incarnation, in milliseconds. Peers
+/// accept twice as much, to allow for clock skew.
 const LEAP_MAX_MS: u64 = incarnation::AHEAD_MS / 2;
 
-/// The identity of a member. Of two with one name the later incarnation, and within it the later
-/// change, is kept.
+/// A member's identity. If two have the same node id, the higher incarnation wins, and then the
+/// higher `change`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Member {
     pub(crate) node: NodeId,
     pub(crate) addr: SocketAddr,
     pub(crate) incarnation: u64,
-    /// Counts what changed within the incarnation: it began to drain, or was believed dead and came
-    /// back.
+    /// Counts identity changes within the incarnation, such as starting to drain or rejoining after
+    /// being declared dead.
     pub(crate) change: u32,
     pub(crate) draining: bool,
 }
 
 impl Member {
-    /// Somebody of whom only the name is known: enough to ask to be let in.
+    /// Returns a placeholder identity with only an id and address, which is enough to send a join
+    /// request.
     pub(crate) fn unknown(node: NodeId, addr: SocketAddr) -> Self {
         Self { node, addr, incarnation: 0, change: 0, draining: false }
     }
@@ -45,12 +46,12 @@ impl foca::Identity for Member {
 
     fn renew(&self) -> Option<Self> {
         let mut renewed = self.changed();
-        // Believed dead again and again: an earlier start had a larger incarnation, because the
-        // wall clock that gives it was set back since. Leaps that double overtake any such
-        // incarnation within moments.
+        // Being declared dead repeatedly suggests that a previous run had a higher incarnation,
+        // because the wall clock has since been set back. Exponentially growing increments overtake
+        // any such incarnation quickly.
         if let Some(leap) = renewed.change.checked_sub(REJOINS_MAX) {
             let leaped = renewed.incarnation.saturating_add(1 << leap.min(26));
-            // Nobody believes in a start that lies further ahead of its clock.
+            // Peers reject incarnations that are too far ahead of their clocks.
             let latest = clock::unix_ms().saturating_add(LEAP_MAX_MS);
             renewed.incarnation = leaped.min(latest.max(renewed.incarnation));
         }
@@ -73,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_life_that_began_with_a_clock_set_back_overtakes_the_one_before() {
+    fn an_incarnation_started_with_a_clock_set_back_overtakes_the_previous_one() {
         let node: NodeId = "r1/core/1".parse().unwrap();
         let addr = SocketAddr::from(([127, 0, 0, 1], 1));
         let before = Member {
@@ -86,7 +87,10 @@ mod tests {
         let mut renewals = 0;
         while !now.win_addr_conflict(&before) {
             let renewed = now.renew().unwrap();
-            assert!(renewed.win_addr_conflict(&now), "foca takes no other");
+            assert!(
+                renewed.win_addr_conflict(&now),
+                "foca requires a renewed identity to win the conflict"
+            );
             now = renewed;
             renewals += 1;
         }
@@ -94,6 +98,9 @@ mod tests {
         for _ in 0..100 {
             now = now.renew().unwrap();
         }
-        assert!(now.incarnation < clock::unix_ms() + incarnation::AHEAD_MS, "still believed");
+        assert!(
+            now.incarnation < clock::unix_ms() + incarnation::AHEAD_MS,
+            "peers still accept the incarnation"
+        );
     }
 }

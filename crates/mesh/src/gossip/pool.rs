@@ -1,5 +1,5 @@
-//! One pool of SWIM: foca under a thin driver that owns its timers and its outgoing datagrams. No
-//! sockets here.
+//! One SWIM pool: a thin driver around foca that owns its timers and outgoing datagrams. Performs
+//! no I/O.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -17,32 +17,32 @@ use rand_pcg::rand_core::SeedableRng;
 use tokio::time::Instant;
 use wire::{NodeId, RegionId};
 
-use super::belief::{Said, Senses};
+use super::filter::{LocalView, Update};
 use super::member::Member;
 use crate::options::PoolTimings;
 use crate::transport::DATAGRAM_BYTES;
 
-/// Asked to probe a suspect; also how many are told each bit of news at once.
-const HELPERS: usize = 3;
-/// News is passed on so many times by each node: enough for hundreds of nodes.
+/// Number of members used for an indirect probe, and number of recipients per gossip round.
+const FANOUT: usize = 3;
+/// Number of times that each node retransmits an update. Enough for hundreds of nodes.
 const TRANSMISSIONS: u8 = 12;
-/// Members exchange what they know this often, which repairs what gossip has missed.
-const EXCHANGE: Duration = Duration::from_secs(5);
-/// Nodes that are down are asked this often whether they are: so two halves find each other again.
-const ASK_DOWN: Duration = Duration::from_secs(2);
-/// A dead node is remembered so long.
+/// Interval between membership exchanges, which repair updates that gossip has missed.
+const EXCHANGE_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval between announcements to members that are down, which lets a partitioned mesh rejoin.
+const ANNOUNCE_TO_DOWN_INTERVAL: Duration = Duration::from_secs(2);
+/// Retention time of a dead member's record.
 const REMEMBER_DOWN: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// This node says at most so often that it lives after all: whoever calls it dead again and again
-/// costs no more.
+/// Minimum interval between refutations of this node's death. Bounds the cost of a peer that keeps
+/// declaring it dead.
 const RENEW_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Who belongs to a pool.
+/// The set of nodes that belong to a pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
     /// The nodes of one region.
     Region(RegionId),
-    /// All.
+    /// All nodes in the mesh.
     Wide,
 }
 
@@ -62,24 +62,26 @@ impl Scope {
     }
 }
 
-/// One pool.
+/// The state of one SWIM pool.
 pub(super) struct Pool {
     scope: Scope,
     foca: Foca<Member, PostcardCodec, Pcg64Mcg, NoCustomBroadcast>,
     effects: Effects,
     suspected: Vec<Suspicion>,
-    /// When this node last said anew that it lives.
+    /// The time at which this node last refuted its death.
     renewed: Option<Instant>,
 }
 
-/// Why a datagram was dropped.
-pub(super) enum Refused {
+/// The reason a datagram was dropped.
+pub(super) enum DropReason {
     Malformed(String),
-    /// It speaks in the name of this node, or as one from the future.
+    /// The header contains this id, but it is not the link's peer, is outside the pool, or has an
+    /// incarnation too far in the future.
     Claim(NodeId),
 }
 
-/// A member that nobody hears. It objects by a higher incarnation.
+/// A member suspected because no node receives its packets. It can refute this with a higher SWIM
+/// incarnation.
 struct Suspicion {
     until: Instant,
     member: Member,
@@ -107,76 +109,77 @@ impl Pool {
         self.foca.identity()
     }
 
-    /// The members that are alive, without this node.
+    /// Returns the live members, excluding this node.
     pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
         self.foca.iter_members().map(foca::Member::id)
     }
 
-    /// A datagram that came over the link of `from`, without its tag. Returns whether it says that
-    /// this node is dead.
+    /// Processes a datagram, without its tag, received on the link to `from`. Returns whether it
+    /// declares this node dead.
     pub(super) fn receive(
         &mut self,
         from: &NodeId,
         datagram: &[u8],
-        senses: &impl Senses,
-    ) -> Result<bool, Refused> {
+        local_view: &impl LocalView,
+    ) -> Result<bool, DropReason> {
         let (header, rest) = postcard::take_from_bytes::<foca::Header<Member>>(datagram)
-            .map_err(|error| Refused::Malformed(error.to_string()))?;
+            .map_err(|error| DropReason::Malformed(error.to_string()))?;
         if header.src.node != *from || !self.scope.holds(from) {
-            return Err(Refused::Claim(header.src.node));
+            return Err(DropReason::Claim(header.src.node));
         }
-        if header.src.incarnation > senses.latest_incarnation() {
-            return Err(Refused::Claim(header.src.node));
+        if header.src.incarnation > local_view.latest_incarnation() {
+            return Err(DropReason::Claim(header.src.node));
         }
         let head = datagram.len() - rest.len();
-        let (believed, is_my_death) = self.believed(&header, &datagram[..head], rest, senses)?;
-        if is_my_death && self.renewed.is_some_and(|at| at.elapsed() < RENEW_INTERVAL) {
+        let (filtered, declares_me_dead) =
+            self.filtered(&header, &datagram[..head], rest, local_view)?;
+        if declares_me_dead && self.renewed.is_some_and(|at| at.elapsed() < RENEW_INTERVAL) {
             return Ok(true);
         }
-        if is_my_death {
+        if declares_me_dead {
             self.renewed = Some(Instant::now());
         }
         if header.dst != *self.me() {
-            // It knows what this node was before it changed, so foca drops the datagram. If both
-            // changed at once, each would write to what the other was, for ever: who the sender is
-            // now counts all the same.
+            // The datagram is addressed to an old identity of this node, so foca drops it. If both
+            // nodes changed at the same time, each would keep addressing the other's old identity
+            // forever. Record the sender's current identity anyway.
             let sender = foca::Member::alive(header.src);
             let done = self.foca.apply_many(std::iter::once(sender), true, &mut self.effects);
-            note(done, "the sender of stale gossip not noted");
+            note(done, "failed to record the sender of stale gossip");
         }
-        let done = self.foca.handle_data(&believed, &mut self.effects);
-        note(done, "gossip not understood");
-        Ok(is_my_death)
+        let done = self.foca.handle_data(&filtered, &mut self.effects);
+        note(done, "failed to process gossip");
+        Ok(declares_me_dead)
     }
 
-    /// The datagram without the news that is not believed, and whether it says that this node is
-    /// dead. After its head come, unless the message has none, the number of its news and the news.
-    fn believed(
+    /// Returns the datagram without the rejected updates, and whether it declares this node dead.
+    /// If the message carries updates, the header is followed by their count and then the updates.
+    fn filtered(
         &self,
         header: &foca::Header<Member>,
         head: &[u8],
         mut rest: &[u8],
-        senses: &impl Senses,
-    ) -> Result<(Vec<u8>, bool), Refused> {
-        let mut is_my_death = header.message == foca::Message::TurnUndead;
+        local_view: &impl LocalView,
+    ) -> Result<(Vec<u8>, bool), DropReason> {
+        let mut declares_me_dead = header.message == foca::Message::TurnUndead;
         let mut out = head.to_vec();
         if rest.len() < 2 || header.message == foca::Message::Broadcast {
             out.extend_from_slice(rest);
-            return Ok((out, is_my_death));
+            return Ok((out, declares_me_dead));
         }
         let count = rest.get_u16();
         out.extend_from_slice(&[0, 0]);
         let mut kept = 0_u16;
         for _ in 0..count {
-            let (news, after) = postcard::take_from_bytes::<foca::Member<Member>>(rest)
-                .map_err(|error| Refused::Malformed(error.to_string()))?;
+            let (rumor, after) = postcard::take_from_bytes::<foca::Member<Member>>(rest)
+                .map_err(|error| DropReason::Malformed(error.to_string()))?;
             let bytes = &rest[..rest.len() - after.len()];
             rest = after;
             let known = self.foca.iter_membership_state();
-            let known = { known }.find(|known| known.id().node == news.id().node);
-            let said = Said { speaker: &header.src, me: self.me(), news: &news, known };
-            if said.is_believed(senses) {
-                is_my_death |= said.is_my_death();
+            let known = { known }.find(|known| known.id().node == rumor.id().node);
+            let update = Update { sender: &header.src, me: self.me(), rumor: &rumor, known };
+            if update.is_accepted(local_view) {
+                declares_me_dead |= update.declares_me_dead();
                 out.extend_from_slice(bytes);
                 kept += 1;
             }
@@ -186,10 +189,11 @@ impl Pool {
             metrics::counter!("hearth_gossip_not_believed_total")
                 .increment(u64::from(count - kept));
         }
-        Ok((out, is_my_death))
+        Ok((out, declares_me_dead))
     }
 
-    /// Asks a node to let this one in, unless it is a member already or does not belong here.
+    /// Sends a join request to `node`, unless it is already a member or is outside the pool's
+    /// scope.
     pub(super) fn announce(&mut self, node: &NodeId, addr: SocketAddr) {
         if self.scope.holds(node) && !self.members().any(|member| member.node == *node) {
             let done = self.foca.announce(Member::unknown(node.clone(), addr), &mut self.effects);
@@ -197,8 +201,9 @@ impl Pool {
         }
     }
 
-    /// Takes the incarnations that nobody hears now. Each is suspected, and declared down after
-    /// `grace`, unless it objects or is heard again before.
+    /// Processes the incarnations that no node currently receives packets from. Each is suspected,
+    /// and is declared down after `grace` unless it refutes the suspicion or becomes reachable
+    /// first.
     pub(super) fn judge(&mut self, unheard: &[(NodeId, u64)], now: Instant, grace: Duration) {
         let is_unheard = |member: &Member| {
             unheard.iter().any(|(node, of)| member.node == *node && member.incarnation == *of)
@@ -207,10 +212,10 @@ impl Pool {
         unheard
             .iter()
             .for_each(|(node, incarnation)| self.suspect(node, *incarnation, now + grace));
-        self.give_up(now);
+        self.expire_suspicions(now);
     }
 
-    /// As a failed probe would.
+    /// Marks a member as suspect, as a failed probe would.
     fn suspect(&mut self, node: &NodeId, incarnation: u64, until: Instant) {
         let lives = |member: &&foca::Member<Member>| {
             member.id().node == *node && member.id().incarnation == incarnation
@@ -223,11 +228,11 @@ impl Pool {
         let update = foca::Member::new(id.clone(), incarnation, State::Suspect);
         self.suspected.push(Suspicion { until, member: id, incarnation });
         let done = self.foca.apply_many(std::iter::once(update), true, &mut self.effects);
-        note(done, "suspicion not told");
+        note(done, "failed to gossip a suspicion");
     }
 
-    /// Declares down whom nobody heard for the time of a suspicion, and who has not objected.
-    fn give_up(&mut self, now: Instant) {
+    /// Declares down the suspects whose grace period has expired without a refutation.
+    fn expire_suspicions(&mut self, now: Instant) {
         let (due, waiting) =
             std::mem::take(&mut self.suspected).into_iter().partition(|one| one.until <= now);
         self.suspected = waiting;
@@ -239,20 +244,21 @@ impl Pool {
             if self.foca.iter_members().any(silent) {
                 let down = foca::Member::new(suspicion.member, suspicion.incarnation, State::Down);
                 let done = self.foca.apply_many(std::iter::once(down), true, &mut self.effects);
-                note(done, "death not told");
+                note(done, "failed to declare a suspect down");
             }
         }
     }
 
-    /// Declares a node down at once: it has left, or has no place here any more.
-    pub(super) fn strike(&mut self, gone: impl Fn(&Member) -> bool) {
+    /// Immediately declares down the members that match `gone`, because they have left or are no
+    /// longer admitted.
+    pub(super) fn declare_down(&mut self, gone: impl Fn(&Member) -> bool) {
         let gone = self.foca.iter_members().filter(|member| gone(member.id()));
         let down: Vec<_> = gone
             .map(|member| foca::Member::new(member.id().clone(), member.incarnation(), State::Down))
             .collect();
         if !down.is_empty() {
             let done = self.foca.apply_many(down.into_iter(), true, &mut self.effects);
-            note(done, "a node that left not struck out");
+            note(done, "failed to declare a departed node down");
         }
     }
 
@@ -261,24 +267,26 @@ impl Pool {
             let changed = Member { draining, ..self.me().changed() };
             self.effects.changed = true;
             let done = self.foca.change_identity(changed, &mut self.effects);
-            note(done, "draining not told");
-            // Each hears it from this node itself: nobody is believed about another.
+            note(done, "failed to announce the draining state");
+            // Notify every member directly, because identity changes forwarded by other nodes are
+            // rejected.
             let members: Vec<Member> = self.members().cloned().collect();
             for member in members {
                 let done = self.foca.announce(member, &mut self.effects);
-                note(done, "draining not told");
+                note(done, "failed to announce the draining state");
             }
         }
     }
 
-    /// Tells each member that all others are dead, under every number that might be believed.
+    /// Sends each member false updates that declare all other members dead, using every incarnation
+    /// that might be accepted.
     pub(super) fn lie(&mut self) {
         let members: Vec<Member> = self.members().cloned().collect();
         for to in &members {
             for about in members.iter().filter(|about| about.node != to.node) {
                 let later = Member { incarnation: about.incarnation + 1, ..about.clone() };
                 let highest = Member { incarnation: u64::MAX, ..about.clone() };
-                let news = [
+                let rumor = [
                     foca::Member::new(about.clone(), foca::Incarnation::MAX, State::Down),
                     foca::Member::new(later, 0, State::Down),
                     foca::Member::new(highest, 0, State::Down),
@@ -288,13 +296,13 @@ impl Pool {
                         State::Alive,
                     ),
                 ];
-                self.say(to, &news);
+                self.say(to, &rumor);
             }
         }
     }
 
-    /// One datagram with this news.
-    fn say(&mut self, to: &Member, news: &[foca::Member<Member>]) {
+    /// Queues one datagram with the given updates.
+    fn say(&mut self, to: &Member, rumor: &[foca::Member<Member>]) {
         let header = foca::Header {
             src: self.me().clone(),
             src_incarnation: 0,
@@ -302,23 +310,23 @@ impl Pool {
             message: foca::Message::Gossip,
         };
         let Ok(mut bytes) = postcard::to_stdvec(&header) else { return };
-        bytes.extend_from_slice(&u16::try_from(news.len()).unwrap_or_default().to_be_bytes());
-        bytes.extend(news.iter().flat_map(|one| postcard::to_stdvec(one).unwrap_or_default()));
+        bytes.extend_from_slice(&u16::try_from(rumor.len()).unwrap_or_default().to_be_bytes());
+        bytes.extend(rumor.iter().flat_map(|one| postcard::to_stdvec(one).unwrap_or_default()));
         Runtime::send_to(&mut &mut self.effects, to.clone(), &bytes);
     }
 
     pub(super) fn leave(&mut self) {
         let done = self.foca.leave_cluster(&mut self.effects);
-        note(done, "leaving not told");
+        note(done, "failed to announce leaving");
     }
 
-    /// When the next timer is due, or the next [judgement](Self::judge).
+    /// Returns when the next timer or [suspicion deadline](Self::judge) is due.
     pub(super) fn next_timer(&self) -> Option<Instant> {
         let suspicions = self.suspected.iter().map(|suspicion| suspicion.until);
         suspicions.chain(self.effects.timers.peek().map(|Reverse(due)| due.at)).min()
     }
 
-    /// Fires what is due.
+    /// Fires all timers that are due.
     pub(super) fn fire(&mut self, now: Instant) {
         while self.next_timer().is_some_and(|at| at <= now) {
             let Some(Reverse(due)) = self.effects.timers.pop() else { return };
@@ -327,12 +335,12 @@ impl Pool {
         }
     }
 
-    /// Whether members may have come or gone since the last call.
+    /// Returns whether the membership may have changed since the last call.
     pub(super) fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.effects.changed)
     }
 
-    /// Takes what is to be sent.
+    /// Drains the outgoing datagrams.
     pub(super) fn outgoing(&mut self) -> std::vec::Drain<'_, (NodeId, Bytes)> {
         self.effects.outgoing.drain(..)
     }
@@ -354,51 +362,51 @@ fn config(timings: &PoolTimings) -> Config {
     Config {
         probe_period: timings.probe_period,
         probe_rtt: timings.probe_rtt,
-        num_indirect_probes: NonZeroUsize::new(HELPERS).unwrap_or(NonZeroUsize::MIN),
+        num_indirect_probes: NonZeroUsize::new(FANOUT).unwrap_or(NonZeroUsize::MIN),
         max_transmissions: NonZeroU8::new(TRANSMISSIONS).unwrap_or(NonZeroU8::MIN),
         suspect_to_down_after: timings.suspicion,
         remove_down_after: Some(REMEMBER_DOWN),
-        // One byte is the tag.
+        // Reserve one byte for the pool's tag.
         max_packet_size: NonZeroUsize::new(DATAGRAM_BYTES - 1).unwrap_or(NonZeroUsize::MIN),
         notify_down_members: true,
-        periodic_announce: periodic(EXCHANGE, 1),
-        periodic_announce_to_down_members: periodic(ASK_DOWN, 2),
-        periodic_gossip: periodic(timings.gossip, HELPERS),
+        periodic_announce: periodic(EXCHANGE_INTERVAL, 1),
+        periodic_announce_to_down_members: periodic(ANNOUNCE_TO_DOWN_INTERVAL, 2),
+        periodic_gossip: periodic(timings.gossip, FANOUT),
     }
 }
 
-/// What foca wants done.
+/// The datagrams, timers and notifications that foca has produced.
 #[derive(Default)]
 struct Effects {
     tag: u8,
     outgoing: Vec<(NodeId, Bytes)>,
-    timers: BinaryHeap<Reverse<Due>>,
+    timers: BinaryHeap<Reverse<ScheduledTimer>>,
     timed: u64,
     changed: bool,
 }
 
-/// A timer; of those due at one moment the one that was set first comes first.
-struct Due {
+/// A scheduled timer. Timers with the same deadline fire in the order in which they were set.
+struct ScheduledTimer {
     at: Instant,
     n: u64,
     timer: Timer<Member>,
 }
 
-impl PartialEq for Due {
+impl PartialEq for ScheduledTimer {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for Due {}
+impl Eq for ScheduledTimer {}
 
-impl PartialOrd for Due {
+impl PartialOrd for ScheduledTimer {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Due {
+impl Ord for ScheduledTimer {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         (self.at, self.n).cmp(&(other.at, other.n))
     }
@@ -408,7 +416,7 @@ impl Runtime<Member> for &mut Effects {
     fn notify(&mut self, notification: Notification<'_, Member>) {
         self.changed = true;
         if let Notification::Rejoin(me) = notification {
-            tracing::info!(node = %me.node, "was believed dead; back again");
+            tracing::info!(node = %me.node, "rejoined after being declared dead");
         }
     }
 
@@ -421,7 +429,11 @@ impl Runtime<Member> for &mut Effects {
 
     fn submit_after(&mut self, timer: Timer<Member>, after: Duration) {
         self.timed += 1;
-        self.timers.push(Reverse(Due { at: Instant::now() + after, n: self.timed, timer }));
+        self.timers.push(Reverse(ScheduledTimer {
+            at: Instant::now() + after,
+            n: self.timed,
+            timer,
+        }));
     }
 }
 

@@ -1,4 +1,4 @@
-//! One view of who lives, from the two pools.
+//! Merges the two pools into one membership view.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +8,11 @@ use super::member::Member;
 use crate::membership::{Membership, NodeState};
 
 impl Membership {
-    /// What this node publishes, from the members of both pools. A node that was believed dead again
-    /// and again numbers itself anew, and only in the pool where that happened. So the number is that
-    /// of the pool that all nodes are in: those of its own region must not see another one.
+    /// Builds the published view from the members of both pools.
+    ///
+    /// A node that is repeatedly declared dead raises its incarnation, but only in the pool where
+    /// that happened. The view therefore takes incarnations from the mesh-wide pool, so that nodes
+    /// in the same region see the same value as all others.
     pub(super) fn of<'a>(
         me: &'a Member,
         region: impl Iterator<Item = &'a Member>,
@@ -42,10 +44,10 @@ mod tests {
         Member { incarnation, ..Member::unknown(node.parse().unwrap(), addr) }
     }
 
-    /// What the simulator found (seeds 6 and 23, two edges a region): each took the other one for the
-    /// edge that had run longest.
+    /// Regression test for simulator seeds 6 and 23, with two edges per region: each edge
+    /// considered the other to be the longest-running one.
     #[test]
-    fn all_nodes_see_the_same_number_of_a_start_that_was_believed_dead_in_one_pool() {
+    fn all_nodes_see_the_same_incarnation_after_it_was_raised_in_one_pool() {
         let region = [member("r1/edge/1", 10), member("r1/edge/2", 11)];
         let wide = [member("r1/edge/1", 20), member("r1/edge/2", 21), member("r2/edge/1", 5)];
         let seen_by = |me: usize| {
@@ -62,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn who_lives_in_the_own_region_is_believed_its_gossip() {
+    fn the_region_pool_decides_liveness_within_the_region() {
         let (me, mate, dead) =
             (member("r1/core/1", 1), member("r1/core/2", 2), member("r1/core/3", 3));
         let far = member("r2/core/1", 4);

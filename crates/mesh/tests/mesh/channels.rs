@@ -11,7 +11,7 @@ use wire::stream::Purpose;
 use wire::{Durability, RegionId, ShardId, ZoneId};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_nodes_exchange_frames_of_every_size_in_order_and_know_each_other() {
+async fn two_authenticated_nodes_exchange_frames_of_every_size_in_order() {
     let rig = Rig::new();
     let nodes = rig.start_all(&["r1/edge/1", "r2/core/1"]).await;
     let shard =
@@ -42,7 +42,7 @@ async fn two_nodes_exchange_frames_of_every_size_in_order_and_know_each_other() 
     }
     sending.await.unwrap();
     assert!(got == frames, "{:?}", got.iter().map(Bytes::len).collect::<Vec<_>>());
-    // The other direction lives on after the first has finished.
+    // The reverse direction stays open after the first has finished.
     back.send(Bytes::from_static(b"done")).await.unwrap();
     assert_eq!(
         timeout(DEADLINE, receiver.recv()).await.unwrap().unwrap().as_deref(),
@@ -53,7 +53,7 @@ async fn two_nodes_exchange_frames_of_every_size_in_order_and_know_each_other() 
 }
 
 #[tokio::test]
-async fn a_frame_over_the_limit_is_refused_before_it_is_sent_and_the_channel_lives_on() {
+async fn an_oversized_frame_is_rejected_before_sending_and_the_channel_stays_open() {
     let rig = Rig::new();
     let nodes = rig.start_all(&["r1/edge/1", "r1/core/1"]).await;
     echo(&nodes[1]);
@@ -68,7 +68,7 @@ async fn a_frame_over_the_limit_is_refused_before_it_is_sent_and_the_channel_liv
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_receiver_that_does_not_read_makes_the_sender_wait_and_others_go_on() {
+async fn a_stalled_receiver_blocks_its_sender_but_not_other_channels() {
     let rig = Rig::new();
     let nodes = rig.start_all(&["r1/edge/1", "r2/core/1"]).await;
     let (mut sender, _receiver) = open(&nodes[0], nodes[1].node()).await.split();
@@ -82,10 +82,10 @@ async fn a_receiver_that_does_not_read_makes_the_sender_wait_and_others_go_on() 
         assert!(taken < 100_000_000, "the sender never waits");
     }
     let bound = STREAM_WINDOW_BYTES as usize + FEED_BYTES_MAX + 2 * frame.len();
-    assert!(taken <= bound, "{taken} bytes were taken, {bound} allowed");
-    // Another channel on the same link is not held up.
+    assert!(taken <= bound, "{taken} bytes were accepted, but the limit is {bound}");
+    // Another channel on the same link is not blocked.
     echoes(open(&nodes[0], nodes[1].node()).await, "past the stuck one").await;
-    // As soon as somebody reads, it goes on where it was.
+    // Sending resumes as soon as the receiver reads.
     let (_back, mut there) = stuck.split();
     let reading = tokio::spawn(async move {
         let mut got = 0;
@@ -97,11 +97,11 @@ async fn a_receiver_that_does_not_read_makes_the_sender_wait_and_others_go_on() 
     });
     timeout(DEADLINE, sender.finish()).await.unwrap().unwrap();
     let got = timeout(DEADLINE, reading).await.unwrap().unwrap();
-    assert_eq!(got, taken + frame.len(), "the frame whose send was cancelled was taken once");
+    assert_eq!(got, taken + frame.len(), "the frame whose send was cancelled arrives exactly once");
 }
 
 #[tokio::test]
-async fn channels_that_nobody_accepts_are_refused_as_busy() {
+async fn channels_beyond_the_accept_queue_are_rejected_as_busy() {
     let rig = Rig::new();
     let nodes = rig.start_all(&["r1/edge/1", "r1/core/1"]).await;
     let mut opened = Vec::new();
@@ -121,20 +121,20 @@ async fn channels_that_nobody_accepts_are_refused_as_busy() {
             Ok(other) => panic!("{other:?}"),
         }
     }
-    // The queue holds 256: the first wait, the last were refused.
+    // The queue holds 256 channels, so the first ones are queued and the last ones were rejected.
     let mut last = opened.pop().unwrap().1;
     let refused = timeout(DEADLINE, last.recv()).await.unwrap();
     assert!(
         matches!(&refused, Err(RecvError::Broken(why)) if why.contains("busy")),
         "{refused:?} {busy}"
     );
-    // Once somebody accepts, the node is open for business.
+    // Once the node accepts channels, new ones succeed again.
     echo(&nodes[1]);
     echoes(open(&nodes[0], nodes[1].node()).await, "room again").await;
 }
 
 #[tokio::test]
-async fn a_reset_channel_is_an_error_and_a_dropped_one_an_end() {
+async fn a_reset_channel_returns_an_error_and_a_dropped_one_ends_cleanly() {
     let rig = Rig::new();
     let nodes = rig.start_all(&["r1/edge/1", "r1/core/1"]).await;
     let (mut sender, _receiver) = open(&nodes[0], nodes[1].node()).await.split();
@@ -153,7 +153,7 @@ async fn a_reset_channel_is_an_error_and_a_dropped_one_an_end() {
     sender.reset();
     let (mut back, mut there) = arrived.split();
     assert!(matches!(timeout(DEADLINE, there.recv()).await.unwrap(), Err(RecvError::Broken(_))));
-    // And who no longer reads is told to the sender.
+    // The sender gets an error once the receiver is dropped.
     drop(_receiver);
     let told = async {
         while back.send(Bytes::from_static(b"anyone?")).await.is_ok() {
@@ -164,7 +164,7 @@ async fn a_reset_channel_is_an_error_and_a_dropped_one_an_end() {
 }
 
 #[tokio::test]
-async fn nobody_opens_to_a_stranger() {
+async fn opening_a_channel_to_an_unknown_node_fails() {
     let rig = Rig::new();
     let mesh = rig.start("r1/edge/1", &[]);
     let stranger = node("r9/core/9");
@@ -175,7 +175,7 @@ async fn nobody_opens_to_a_stranger() {
 }
 
 #[tokio::test]
-async fn a_shutdown_delivers_what_was_flushed_and_ends_accept_and_open() {
+async fn a_shutdown_delivers_flushed_frames_and_ends_accept_and_open() {
     let rig = Rig::new();
     let nodes = rig.start_all(&["r1/edge/1", "r1/core/1"]).await;
     let (mut sender, receiver) = open(&nodes[0], nodes[1].node()).await.split();
@@ -191,6 +191,6 @@ async fn a_shutdown_delivers_what_was_flushed_and_ends_accept_and_open() {
         nodes[0].open(nodes[1].node(), Purpose::Control).await.unwrap_err(),
         OpenError::Stopped
     );
-    // It took leave: nobody has to suspect it.
+    // The node left gracefully, so it is removed without being suspected.
     crate::support::sees(&nodes[1], &["r1/core/1"]).await;
 }

@@ -1,8 +1,10 @@
-//! Links that are lost and found again.
+//! Link loss and recovery.
 
 use std::collections::BTreeMap;
 
-use crate::support::{DEADLINE, Island, Rig, any_port, echo, echoes, linked, node, open, until};
+use crate::support::{
+    DEADLINE, KillableNode, Rig, any_port, echo, echoes, linked, node, open, until,
+};
 use hearth_mesh::{Identity, IdentityError, MeshCa};
 use tokio::time::timeout;
 
@@ -20,7 +22,7 @@ async fn restarted(same_port: bool) {
     let rig = Rig::new();
     let stays = rig.start("r1/edge/1", &[]);
     let mut options = rig.options("r2/core/1", &[&stays]);
-    let mut goes = Island::start(options.clone()).await;
+    let mut goes = KillableNode::start(options.clone()).await;
     goes.echo();
     linked(&stays, &options.node).await;
     let channel = echoes(open(&stays, &options.node).await, "before").await;
@@ -29,28 +31,28 @@ async fn restarted(same_port: bool) {
     goes.kill();
     options.bind = if same_port { addr } else { any_port() };
     options.incarnation += 1;
-    let again = Island::start(options.clone()).await;
+    let again = KillableNode::start(options.clone()).await;
     again.echo();
     assert_eq!(again.mesh().local_addr() == addr, same_port);
 
     let (_sender, mut receiver) = channel.split();
     assert!(
         timeout(DEADLINE, receiver.recv()).await.unwrap().is_err(),
-        "the old life's channel must break"
+        "the previous incarnation's channel must break"
     );
     echoes(open(&stays, &options.node).await, "after").await;
     echo(&stays);
     linked(again.mesh(), stays.node()).await;
     echoes(open(again.mesh(), stays.node()).await, "and back").await;
     let incarnation = options.incarnation;
-    crate::support::membership(&stays, "the new life", |now| {
+    crate::support::membership(&stays, "the new incarnation", |now| {
         now.nodes.get(&node("r2/core/1")).is_some_and(|state| state.incarnation == incarnation)
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_that_all_dial_at_once_end_with_one_link_for_each_pair_and_lose_no_channel() {
+async fn simultaneous_dials_leave_one_link_per_pair_and_lose_no_channel() {
     let rig = Rig::new();
     let names = ["r1/core/1", "r1/core/2", "r2/core/1", "r2/edge/1", "r3/core/1"];
     let nodes: Vec<_> = names.iter().map(|name| rig.start(name, &[])).collect();
@@ -61,7 +63,7 @@ async fn nodes_that_all_dial_at_once_end_with_one_link_for_each_pair_and_lose_no
             .filter(|b| b.node() != a.node())
             .for_each(|b| a.add_peer(b.node(), b.local_addr()));
     }
-    // Everybody opens to everybody before any link is up, and keeps the channel.
+    // Every node opens a channel to every other node before any link is up, and keeps it open.
     let mut channels = Vec::new();
     for a in &nodes {
         for b in nodes.iter().filter(|b| b.node() != a.node()) {
@@ -84,7 +86,7 @@ async fn nodes_that_all_dial_at_once_end_with_one_link_for_each_pair_and_lose_no
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_link_that_is_cut_for_longer_than_it_may_be_silent_comes_back_when_it_heals() {
+async fn a_link_cut_for_longer_than_its_idle_timeout_recovers_when_the_cut_heals() {
     let rig = Rig::new();
     let nodes = rig.start_all(&["r1/edge/1", "r2/core/1"]).await;
     echo(&nodes[1]);
@@ -99,7 +101,7 @@ async fn a_link_that_is_cut_for_longer_than_it_may_be_silent_comes_back_when_it_
 }
 
 #[tokio::test(start_paused = true)]
-async fn delays_of_the_conditions_are_seen_by_the_links() {
+async fn simulated_delays_are_reflected_in_the_round_trip_time() {
     let rig = Rig { delays: true, ..Rig::new() };
     rig.conditions.set_delay(1, 2, std::time::Duration::from_millis(40));
     let nodes = rig.start_all(&["r1/edge/1", "r2/core/1"]).await;
@@ -110,7 +112,7 @@ async fn delays_of_the_conditions_are_seen_by_the_links() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_mesh_changes_its_authority_without_a_restart_and_without_losing_a_channel() {
+async fn a_mesh_rotates_its_authority_without_a_restart_or_a_lost_channel() {
     let (old, new) = (Rig::new(), MeshCa::create().unwrap());
     let [a, b] = [old.start("r1/core/1", &[]), old.start("r1/core/2", &[])];
     echo(&b);

@@ -1,4 +1,4 @@
-//! Channels from a node to itself: they behave as those between two nodes.
+//! Channels from a node to itself, which must behave like channels between two nodes.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ fn start() -> Mesh {
     Rig::new().start("r1/core/1", &[])
 }
 
-/// Both ends of a new channel.
+/// Opens a loopback channel and returns both ends.
 async fn ends(mesh: &Mesh) -> (Channel, Channel) {
     let here = open(mesh, mesh.node()).await;
     let (_, _, there) = timeout(DEADLINE, mesh.accept()).await.unwrap().unwrap();
@@ -55,7 +55,7 @@ async fn a_node_exchanges_frames_of_every_size_with_itself_both_ways() {
     }
     sending.await.unwrap();
     assert!(got == frames, "{:?}", got.iter().map(Bytes::len).collect::<Vec<_>>());
-    // The other direction lives on after the first has finished.
+    // The reverse direction stays open after the first has finished.
     back.send(Bytes::from_static(b"done")).await.unwrap();
     let answer = timeout(DEADLINE, receiver.recv()).await.unwrap().unwrap();
     assert_eq!(answer.as_deref(), Some(&b"done"[..]));
@@ -64,7 +64,7 @@ async fn a_node_exchanges_frames_of_every_size_with_itself_both_ways() {
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_read_itself_makes_its_sender_wait() {
+async fn a_stalled_loopback_receiver_blocks_its_sender() {
     let mesh = start();
     for size in [1000, 1] {
         let (here, there) = ends(&mesh).await;
@@ -74,9 +74,9 @@ async fn a_node_that_does_not_read_itself_makes_its_sender_wait() {
         while timeout(Duration::from_millis(200), sender.send(frame.clone())).await.is_ok() {
             taken += frame.len();
             let bound = STREAM_WINDOW_BYTES as usize + FEED_BYTES_MAX;
-            assert!(taken <= bound, "{taken} bytes were taken, {bound} allowed");
+            assert!(taken <= bound, "{taken} bytes were accepted, but the limit is {bound}");
         }
-        // As soon as somebody reads, it goes on where it was.
+        // Sending resumes as soon as the receiver reads.
         let (_back, mut arrived) = there.split();
         let reading = tokio::spawn(async move {
             let mut got = 0;
@@ -88,12 +88,12 @@ async fn a_node_that_does_not_read_itself_makes_its_sender_wait() {
         });
         timeout(DEADLINE, sender.finish()).await.unwrap().unwrap();
         let got = timeout(DEADLINE, reading).await.unwrap().unwrap();
-        assert_eq!(got, taken + size, "the frame whose send was cancelled was taken once");
+        assert_eq!(got, taken + size, "the frame whose send was cancelled arrives exactly once");
     }
 }
 
 #[tokio::test]
-async fn a_reset_loopback_is_an_error_and_a_dropped_one_an_end() {
+async fn a_reset_loopback_returns_an_error_and_a_dropped_one_ends_cleanly() {
     let mesh = start();
     let (here, there) = ends(&mesh).await;
     let (mut sender, _receiver) = here.split();
@@ -109,7 +109,7 @@ async fn a_reset_loopback_is_an_error_and_a_dropped_one_an_end() {
     sender.reset();
     let torn = timeout(DEADLINE, arrived.recv()).await.unwrap();
     assert!(matches!(torn, Err(RecvError::Broken(_))), "{torn:?}");
-    // A receiver that is dropped tells the sender, also one that waits for room.
+    // Dropping the receiver fails the sender, even while the sender is blocked.
     let full = async { while back.send(Bytes::from(vec![7; 60_000])).await.is_ok() {} };
     let gone = async {
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -119,7 +119,7 @@ async fn a_reset_loopback_is_an_error_and_a_dropped_one_an_end() {
 }
 
 #[tokio::test]
-async fn loopbacks_that_the_node_does_not_accept_are_refused_as_busy() {
+async fn loopbacks_beyond_the_accept_queue_are_rejected_as_busy() {
     let mesh = start();
     let mut opened = Vec::new();
     for _ in 0..257 {
@@ -133,7 +133,7 @@ async fn loopbacks_that_the_node_does_not_accept_are_refused_as_busy() {
 }
 
 #[tokio::test]
-async fn a_shutdown_waits_for_loopbacks_and_breaks_those_that_stay() {
+async fn a_shutdown_waits_for_loopbacks_and_breaks_those_still_open() {
     let mesh = start();
     let (here, there) = ends(&mesh).await;
     let stopping = tokio::spawn({
@@ -153,7 +153,7 @@ async fn a_shutdown_waits_for_loopbacks_and_breaks_those_that_stay() {
     assert!(matches!(sent, Err(SendError::Broken(_))), "{sent:?}");
 }
 
-/// One frame each way, then both ends are dropped.
+/// Sends one frame in each direction, then drops both ends.
 async fn echoes_through(mut here: Channel, mut there: Channel) {
     here.send(Bytes::from_static(b"ping")).await.unwrap();
     assert_eq!(there.recv().await.unwrap().as_deref(), Some(&b"ping"[..]));

@@ -1,11 +1,11 @@
-//! Who lives, as every node sees it.
+//! Membership as seen by each node.
 
 use std::time::Instant;
 
-use crate::support::{Island, Rig, membership, node, sees};
+use crate::support::{KillableNode, Rig, membership, node, sees};
 
 #[tokio::test(start_paused = true)]
-async fn nodes_of_three_regions_that_know_one_of_them_find_all() {
+async fn nodes_in_three_regions_discover_each_other_from_one_seed() {
     let names =
         ["r1/core/1", "r1/core/2", "r1/edge/1", "r2/core/1", "r2/edge/1", "r3/core/1", "r3/core/2"];
     let nodes = Rig::new().start_all(&names).await;
@@ -19,12 +19,12 @@ async fn nodes_of_three_regions_that_know_one_of_them_find_all() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_node_is_down_for_all_and_back_with_its_next_life() {
+async fn a_killed_node_is_declared_down_everywhere_and_rejoins_after_a_restart() {
     let rig = Rig::new();
     let all = ["r1/core/1", "r1/edge/1", "r2/core/1", "r3/core/1"];
     let nodes = rig.start_all(&all[..3]).await;
     let mut options = rig.options(all[3], &[&nodes[0]]);
-    let mut doomed = Island::start(options.clone()).await;
+    let mut doomed = KillableNode::start(options.clone()).await;
     for mesh in &nodes {
         sees(mesh, &all).await;
     }
@@ -32,10 +32,10 @@ async fn a_killed_node_is_down_for_all_and_back_with_its_next_life() {
     doomed.kill();
     for mesh in &nodes {
         sees(mesh, &all[..3]).await;
-        println!("{} saw it go after {:?}", mesh.node(), killed.elapsed());
+        println!("{} detected the failure after {:?}", mesh.node(), killed.elapsed());
     }
     options.incarnation += 1;
-    let again = Island::start(options.clone()).await;
+    let again = KillableNode::start(options.clone()).await;
     for mesh in nodes.iter().chain([again.mesh()]) {
         sees(mesh, &all).await;
     }
@@ -44,11 +44,11 @@ async fn a_killed_node_is_down_for_all_and_back_with_its_next_life() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_killed_inside_a_region_is_down_there() {
+async fn a_killed_node_is_declared_down_within_its_region() {
     let rig = Rig::new();
     let all = ["r1/core/1", "r1/core/2", "r1/edge/1"];
     let nodes = rig.start_all(&all[..2]).await;
-    let mut doomed = Island::start(rig.options(all[2], &[&nodes[0]])).await;
+    let mut doomed = KillableNode::start(rig.options(all[2], &[&nodes[0]])).await;
     for mesh in &nodes {
         sees(mesh, &all).await;
     }
@@ -56,12 +56,12 @@ async fn a_node_killed_inside_a_region_is_down_there() {
     doomed.kill();
     for mesh in &nodes {
         sees(mesh, &all[..2]).await;
-        println!("{} saw it go after {:?}", mesh.node(), killed.elapsed());
+        println!("{} detected the failure after {:?}", mesh.node(), killed.elapsed());
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn draining_spreads_without_the_node_ever_being_away_and_can_be_taken_back() {
+async fn draining_propagates_and_can_be_cancelled_while_the_node_stays_a_member() {
     let rig = Rig::new();
     let all = ["r1/core/1", "r1/core/2", "r2/core/1"];
     let nodes = rig.start_all(&all).await;
@@ -72,7 +72,10 @@ async fn draining_spreads_without_the_node_ever_being_away_and_can_be_taken_back
             let (mut watch, drained) = (mesh.membership(), drained.clone());
             tokio::spawn(async move {
                 while watch.changed().await.is_ok() {
-                    assert!(watch.borrow_and_update().is_alive(&drained), "it went away");
+                    assert!(
+                        watch.borrow_and_update().is_alive(&drained),
+                        "the draining node left the membership"
+                    );
                 }
             })
         })
@@ -91,7 +94,7 @@ async fn draining_spreads_without_the_node_ever_being_away_and_can_be_taken_back
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_takes_leave_is_gone_without_suspicion_and_may_come_back() {
+async fn a_node_that_shuts_down_is_removed_without_suspicion_and_can_rejoin() {
     let rig = Rig::new();
     let all = ["r1/core/1", "r2/core/1", "r2/core/2"];
     let nodes = rig.start_all(&all).await;
@@ -108,7 +111,7 @@ async fn a_node_that_takes_leave_is_gone_without_suspicion_and_may_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn when_a_whole_region_dies_the_others_see_all_of_it_go() {
+async fn all_nodes_of_a_failed_region_are_declared_down() {
     let rig = Rig::new();
     let all = [
         "r1/core/1",
@@ -124,15 +127,15 @@ async fn when_a_whole_region_dies_the_others_see_all_of_it_go() {
     let nodes = rig.start_all(&all[..6]).await;
     let mut doomed = Vec::new();
     for name in &all[6..] {
-        doomed.push(Island::start(rig.options(name, &[&nodes[0]])).await);
+        doomed.push(KillableNode::start(rig.options(name, &[&nodes[0]])).await);
     }
-    for mesh in nodes.iter().chain(doomed.iter().map(Island::mesh)) {
+    for mesh in nodes.iter().chain(doomed.iter().map(KillableNode::mesh)) {
         sees(mesh, &all).await;
     }
     let killed = Instant::now();
-    doomed.iter_mut().for_each(Island::kill);
+    doomed.iter_mut().for_each(KillableNode::kill);
     for mesh in &nodes {
         sees(mesh, &all[..6]).await;
-        println!("{} saw the region go after {:?}", mesh.node(), killed.elapsed());
+        println!("{} detected the region's failure after {:?}", mesh.node(), killed.elapsed());
     }
 }

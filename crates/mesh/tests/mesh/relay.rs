@@ -1,4 +1,4 @@
-//! One link of three is cut: life goes on through the third region.
+//! Relaying through the third region when one of three links is cut.
 
 use std::time::Duration;
 
@@ -8,10 +8,11 @@ use tokio::time::timeout;
 
 const ALL: [&str; 3] = ["r1/edge/1", "r2/core/1", "r3/core/1"];
 
-/// The pair that is cut: regions 1 and 3.
+/// Waits until the first node routes to the third through the second. The link between regions 1
+/// and 3 must be cut.
 async fn relayed_via(rig: &Rig, nodes: &[hearth_mesh::Mesh]) {
     let target = nodes[2].node();
-    until("node 1 would go through region 2", || {
+    until("node 1 routes through region 2", || {
         let links = nodes[0].links();
         links
             .iter()
@@ -22,7 +23,7 @@ async fn relayed_via(rig: &Rig, nodes: &[hearth_mesh::Mesh]) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_channel_behind_a_cut_goes_through_the_third_region_and_is_direct_when_it_heals() {
+async fn channels_are_relayed_during_a_cut_and_direct_after_it_heals() {
     let rig = Rig::new();
     let nodes = rig.start_all(&ALL).await;
     echo(&nodes[2]);
@@ -35,7 +36,7 @@ async fn a_channel_behind_a_cut_goes_through_the_third_region_and_is_direct_when
     let channel = open(&nodes[0], &target).await;
     assert_eq!((channel.peer(), channel.relay()), (&target, Some(nodes[1].node())));
     let relayed = echoes(channel, "through the third").await;
-    // Large and many frames pass, too, and an end is an end.
+    // A relayed channel also carries many large frames and ends cleanly.
     let (mut sender, mut receiver) = relayed.split();
     let body = Bytes::from(vec![5; 200_000]);
     for _ in 0..20 {
@@ -51,14 +52,14 @@ async fn a_channel_behind_a_cut_goes_through_the_third_region_and_is_direct_when
     assert_eq!(
         timeout(DEADLINE, receiver.recv()).await.unwrap().unwrap(),
         Some(body),
-        "the relayed one goes on"
+        "the relayed channel stays open"
     );
     sender.finish().await.unwrap();
     assert_eq!(timeout(DEADLINE, receiver.recv()).await.unwrap().unwrap(), None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_behind_a_cut_link_is_never_believed_dead_while_the_third_region_reaches_it() {
+async fn a_node_behind_a_cut_link_is_not_declared_dead_while_a_third_region_reaches_it() {
     let rig = Rig::new();
     let nodes = rig.start_all(&ALL).await;
     let watchers: Vec<_> = [(0, 2), (2, 0), (1, 0), (1, 2)]
@@ -77,7 +78,7 @@ async fn a_node_behind_a_cut_link_is_never_believed_dead_while_the_third_region_
         nodes[0].links().iter().any(|link| link.peer == *nodes[2].node() && link.rtt.is_none())
     })
     .await;
-    // Three times as long as a dead node would live on.
+    // Wait three times as long as it takes to detect a dead node.
     tokio::time::sleep(Duration::from_secs(12)).await;
     watchers.iter().for_each(|watcher| assert!(!watcher.is_finished()));
     for mesh in &nodes {
@@ -86,7 +87,7 @@ async fn a_node_behind_a_cut_link_is_never_believed_dead_while_the_third_region_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_detour_that_is_much_shorter_than_a_healthy_direct_link_is_taken() {
+async fn a_relay_is_used_if_it_is_much_faster_than_a_healthy_direct_link() {
     let rig = Rig { delays: true, ..Rig::new() };
     for (a, b, delay) in [(1, 2, 5), (2, 3, 5), (1, 3, 150)] {
         rig.conditions.set_delay(a, b, Duration::from_millis(delay));
@@ -97,14 +98,14 @@ async fn a_detour_that_is_much_shorter_than_a_healthy_direct_link_is_taken() {
         .await;
     let channel = echoes(open(&nodes[0], nodes[2].node()).await, "around").await;
     assert_eq!(channel.relay(), Some(nodes[1].node()));
-    // When the direct way becomes the shorter one, it is taken again.
+    // The direct link is used again once it is faster.
     rig.conditions.set_delay(1, 3, Duration::from_millis(1));
     until("direct again", || nodes[0].links().iter().all(|link| link.relayed_via.is_none())).await;
     assert!(!open(&nodes[0], nodes[2].node()).await.is_relayed());
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_two_relays_the_shorter_way_is_taken_and_the_other_when_it_fails() {
+async fn the_faster_of_two_relays_is_used_and_the_other_is_the_fallback() {
     let rig = Rig { delays: true, ..Rig::new() };
     for (a, b, delay) in [(1, 2, 5), (2, 3, 5), (1, 4, 30), (4, 3, 30), (1, 3, 40), (2, 4, 20)] {
         rig.conditions.set_delay(a, b, Duration::from_millis(delay));
@@ -125,8 +126,8 @@ async fn of_two_relays_the_shorter_way_is_taken_and_the_other_when_it_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn there_is_one_hop_at_most() {
-    // A chain: 1-2, 2-3, 3-4 are whole, all else is cut. 1 reaches 3 through 2, but not 4.
+async fn a_route_has_at_most_one_relay() {
+    // Only the links 1-2, 2-3 and 3-4 work. Node 1 reaches 3 through 2, but cannot reach 4.
     let rig = Rig::new();
     let nodes = rig.start_all(&["r1/edge/1", "r2/core/1", "r3/core/1", "r4/core/1"]).await;
     nodes.iter().for_each(echo);
@@ -135,7 +136,7 @@ async fn there_is_one_hop_at_most() {
     }
     relayed_via(&rig, &nodes).await;
     echoes(open(&nodes[0], nodes[2].node()).await, "one hop").await;
-    until("no way to 4", || {
+    until("no route to node 4", || {
         nodes[0].links().iter().any(|link| {
             link.peer == *nodes[3].node() && link.rtt.is_none() && link.relayed_via.is_none()
         })

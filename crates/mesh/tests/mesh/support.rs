@@ -15,14 +15,14 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use wire::NodeId;
 use wire::stream::Purpose;
 
-/// Nobody asserts how fast things are: this is only where waiting ends.
+/// Upper bound on every wait. The tests make no assertions about speed.
 pub const DEADLINE: Duration = Duration::from_secs(30);
 
-/// A small world.
+/// The authority and network conditions shared by a test's nodes.
 pub struct Rig {
     pub ca: MeshCa,
     pub conditions: Conditions,
-    /// Obey delays.
+    /// Whether to apply the configured delays.
     pub delays: bool,
 }
 
@@ -52,7 +52,7 @@ impl Rig {
         Mesh::start(self.options(name, peers)).unwrap()
     }
 
-    /// Nodes that all know the first, once each sees all.
+    /// Starts nodes with the first one as their seed, and waits until each sees all the others.
     pub async fn start_all(&self, names: &[&str]) -> Vec<Mesh> {
         let mut nodes: Vec<Mesh> = Vec::new();
         for name in names {
@@ -77,30 +77,30 @@ pub fn any_port() -> SocketAddr {
     "127.0.0.1:0".parse().unwrap()
 }
 
-/// Waits for something to become true.
+/// Waits until `is` returns `true`.
 pub async fn until(what: &str, mut is: impl FnMut() -> bool) {
     let waiting = async {
         while !is() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    assert!(tokio::time::timeout(DEADLINE, waiting).await.is_ok(), "in vain: {what}");
+    assert!(tokio::time::timeout(DEADLINE, waiting).await.is_ok(), "timed out waiting for: {what}");
 }
 
-/// Waits until the node's membership is as wanted.
+/// Waits until the node's membership satisfies `is`.
 pub async fn membership(of: &Mesh, what: &str, mut is: impl FnMut(&Membership) -> bool) {
     let mut watch = of.membership();
     let waiting = watch.wait_for(|membership| is(membership));
     let done = tokio::time::timeout(DEADLINE, waiting).await.map(|seen| seen.is_ok());
     assert!(
         done.unwrap_or(false),
-        "in vain: {} sees {what}; {:?}",
+        "timed out waiting until {} sees {what}; {:?}",
         of.node(),
         of.membership().borrow()
     );
 }
 
-/// Waits until exactly these live in the eyes of one.
+/// Waits until the node's membership consists of exactly these nodes.
 pub async fn sees(of: &Mesh, names: &[&str]) {
     let mut names: Vec<String> = names.iter().map(ToString::to_string).collect();
     names.sort();
@@ -119,7 +119,7 @@ pub async fn linked(from: &Mesh, to: &NodeId) {
     .await;
 }
 
-/// Answers every frame of every channel with itself, until the mesh stops.
+/// Echoes every frame on every incoming channel, until the mesh stops.
 pub fn echo(mesh: &Mesh) {
     let mesh = mesh.clone();
     tokio::spawn(async move {
@@ -142,7 +142,7 @@ pub async fn echoes(mut channel: Channel, text: &'static str) -> Channel {
         channel.send(Bytes::from_static(text.as_bytes())).await.unwrap();
         assert_eq!(channel.recv().await.unwrap().as_deref(), Some(text.as_bytes()));
     };
-    tokio::time::timeout(DEADLINE, asked).await.expect("an echo in time");
+    tokio::time::timeout(DEADLINE, asked).await.expect("the echo arrives before the deadline");
     channel
 }
 
@@ -151,22 +151,21 @@ pub async fn open(from: &Mesh, to: &NodeId) -> Channel {
         loop {
             match from.open(to, Purpose::Control).await {
                 Ok(channel) => return channel,
-                Err(error) => println!("{} to {to}: {error}; again", from.node()),
+                Err(error) => println!("{} to {to}: {error}; retrying", from.node()),
             }
         }
     };
-    tokio::time::timeout(DEADLINE, opening).await.expect("a channel in time")
+    tokio::time::timeout(DEADLINE, opening).await.expect("the channel opens before the deadline")
 }
 
-/// A node on a runtime of its own, which can be killed as a process is: at once, in the middle of
-/// everything.
-pub struct Island {
+/// A node on its own runtime, which can be killed abruptly like a process.
+pub struct KillableNode {
     runtime: Option<tokio::runtime::Runtime>,
     pub mesh: Option<Mesh>,
 }
 
-impl Island {
-    /// Starts; waits for its port to be free when it is a given one.
+impl KillableNode {
+    /// Starts the node. If a fixed port is configured, waits until that port is free.
     pub async fn start(options: MeshOptions) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -202,7 +201,7 @@ impl Island {
     }
 }
 
-impl Drop for Island {
+impl Drop for KillableNode {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();

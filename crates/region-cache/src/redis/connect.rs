@@ -1,5 +1,5 @@
-//! How a server or a cluster is reached. Connections are opened by the `redis` crate, as those to
-//! the store are by the driver of the store.
+//! Connects to a Redis server or cluster. The `redis` crate opens its own sockets, as the store's
+//! driver does.
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -15,25 +15,25 @@ use ::redis::{
 
 use crate::contract::Unavailable;
 
-/// A server that does not take a connection within this is away.
+/// A server that does not accept a connection within this time is considered down.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Bounds each answer. Most callers wait for less.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout of each response. Most callers apply a shorter timeout.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A server, or a cluster.
+/// Connection options for a Redis server or cluster.
 #[derive(Clone, Default)]
 pub struct RedisOptions {
-    /// What logs and metrics call it: the zone's name.
+    /// The zone's name, used in logs and metrics.
     pub name: String,
-    /// `host:port`: the server, or some servers of the cluster.
+    /// `host:port` of the server, or of some servers of the cluster.
     pub servers: Vec<String>,
-    /// Whether they are a cluster.
+    /// Whether the servers form a Redis Cluster.
     pub is_cluster: bool,
-    /// Whom to log in as; none: the default user.
+    /// User name, or `None` for the default user.
     pub user: Option<String>,
-    /// With this password.
+    /// The user's password.
     pub password: Option<String>,
-    /// How connections are encrypted; none: they are not.
+    /// TLS settings, or `None` for unencrypted connections.
     pub tls: Option<RedisTls>,
 }
 
@@ -45,25 +45,25 @@ impl fmt::Debug for RedisOptions {
     }
 }
 
-/// TLS to a server. All PEM.
+/// TLS settings for a Redis server. All values are PEM.
 #[derive(Clone)]
 pub struct RedisTls {
-    /// The authority of the servers' certificates; none: those that this machine trusts.
+    /// CA certificate for verifying the servers, or `None` for the system's trust store.
     pub ca: Option<Vec<u8>>,
-    /// The certificate that they are shown, and its private key.
+    /// Client certificate and its private key.
     pub client: Option<(Vec<u8>, Vec<u8>)>,
 }
 
-/// Options that lead nowhere.
+/// Invalid [`RedisOptions`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OptionsError {
-    /// Only a cluster has several.
-    #[error("one server is wanted, or `cluster = true`")]
+    /// There is not exactly one server, and the options do not describe a cluster.
+    #[error("expected exactly one server, or `cluster = true`")]
     Servers,
-    /// A server's address.
+    /// A server address is malformed.
     #[error("{0:?} is not of the form host:port")]
     Address(String),
-    /// A certificate, a key or a combination that the library refuses.
+    /// The `redis` crate rejected a certificate, a key or a combination of options.
     #[error("{0}")]
     Refused(String),
 }
@@ -72,7 +72,7 @@ fn refused(error: &RedisError) -> OptionsError {
     OptionsError::Refused(error.to_string())
 }
 
-/// Makes the connection when it is first wanted: on the runtime of whoever wants it.
+/// Creates the connection on first use, on the caller's runtime.
 pub(super) struct Connector {
     client: Either<Client, ClusterClient>,
     connection: OnceLock<Connection>,
@@ -86,7 +86,8 @@ enum Either<S, C> {
 impl Connector {
     pub(super) fn new(options: RedisOptions) -> Result<Self, OptionsError> {
         if options.tls.is_some() {
-            // The library takes the process's own provider, and with two built in there is none until one is named.
+            // The library uses the process-wide crypto provider. With two providers compiled in,
+            // there is no default until one is installed.
             _ = rustls::crypto::ring::default_provider().install_default();
         }
         let RedisOptions { name: _, servers, is_cluster, user, password, tls } = options;
@@ -96,7 +97,7 @@ impl Connector {
         let client = if is_cluster {
             let mut cluster = ClusterClientBuilder::new(servers)
                 .connection_timeout(CONNECT_TIMEOUT)
-                .response_timeout(ANSWER_TIMEOUT)
+                .response_timeout(RESPONSE_TIMEOUT)
                 .retries(1);
             if let Some(user) = user {
                 cluster = cluster.username(user);
@@ -127,7 +128,7 @@ impl Connector {
         Ok(Self { client, connection: OnceLock::new() })
     }
 
-    /// The one connection, which mends itself; cheap to clone.
+    /// Returns the shared connection, which reconnects automatically and is cheap to clone.
     pub(super) fn connection(&self) -> Result<Connection, Unavailable> {
         if let Some(connection) = self.connection.get() {
             return Ok(connection.clone());
@@ -136,7 +137,7 @@ impl Connector {
             Either::Single(client) => {
                 let config = ConnectionManagerConfig::new()
                     .set_connection_timeout(Some(CONNECT_TIMEOUT))
-                    .set_response_timeout(Some(ANSWER_TIMEOUT))
+                    .set_response_timeout(Some(RESPONSE_TIMEOUT))
                     .set_number_of_retries(1);
                 let manager = ConnectionManager::new_lazy_with_config(client.clone(), config);
                 Connection::Single(manager.map_err(|error| Unavailable(error.to_string()))?)
@@ -171,7 +172,7 @@ fn certificates(RedisTls { ca, client }: RedisTls) -> TlsCertificates {
     TlsCertificates { client_tls, root_cert: ca }
 }
 
-/// To a server or to a cluster.
+/// A connection to a single server or to a cluster.
 #[derive(Clone)]
 pub(super) enum Connection {
     Single(ConnectionManager),

@@ -1,7 +1,7 @@
-//! What the entries in Redis are called, and how a session is written.
+//! Redis key names and the encoding of a session.
 //!
-//! A key says region, zone, tenant and user or conversation. That part stands in braces, by which a
-//! cluster chooses the slot, so that everything of a user is in one.
+//! A key contains the region, zone, tenant and user or conversation. That part is a hash tag in
+//! braces, from which a cluster derives the slot, so all keys of a user are in the same slot.
 
 use std::fmt::Write as _;
 
@@ -9,16 +9,16 @@ use wire::{DeviceId, RegionId, ZoneId};
 
 use crate::contract::{Charge, EdgeRun, PageKey, SessionEntry, UserKey};
 
-/// Stands for a device without a name. No name is empty.
+/// Placeholder for an unnamed device. Device ids are never empty.
 pub(super) const NO_DEVICE: &str = "";
 
-/// See the module.
+/// Builds the keys of one zone in one region.
 pub(super) struct Keys {
-    /// Region and zone.
+    /// The region and zone part of every key.
     place: String,
 }
 
-/// A name without the characters that mean something in a key.
+/// Percent-encodes a name, so that it contains no characters that are special in a key.
 fn escaped(name: &str) -> String {
     let mut escaped = String::with_capacity(name.len());
     for byte in name.bytes() {
@@ -64,7 +64,7 @@ impl Keys {
         format!("hearth:{{{}}}:runs", self.place)
     }
 
-    pub(super) fn orders(&self, run: &EdgeRun) -> String {
+    pub(super) fn end_requests(&self, run: &EdgeRun) -> String {
         format!("hearth:{{{}}}:orders:{run}", self.place)
     }
 }
@@ -73,13 +73,13 @@ pub(super) fn device(device: Option<&DeviceId>) -> &str {
     device.map_or(NO_DEVICE, DeviceId::as_str)
 }
 
-/// A line for each field: no name has a control character.
+/// Encodes a session with one field per line. Names never contain control characters.
 pub(super) fn write(session: &SessionEntry) -> String {
     let SessionEntry { user: _, device: named, device_type, run, number, since_ms } = session;
     format!("{run}\n{device_type}\n{number}\n{since_ms}\n{}", device(named.as_ref()))
 }
 
-/// The inverse; none: some other version wrote it.
+/// Decodes a session. Returns `None` if another version wrote it in a different format.
 pub(super) fn read(user: &UserKey, written: &str) -> Option<SessionEntry> {
     let mut fields = written.split('\n');
     let mut next = || fields.next();
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn two_users_never_share_a_key_whatever_they_are_called() {
+    fn distinct_users_never_share_a_key() {
         let keys = Keys::new(RegionId(1), ZoneId(2));
         assert_eq!(keys.seen(&user("demo", "ann")), "hearth:{r1/z2/demo/ann}:seen");
         assert_eq!(keys.seen(&user("a", "b/c}")), "hearth:{r1/z2/a/b%2fc%7d}:seen");
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_read_as_it_was_written() {
+    fn a_session_survives_an_encoding_round_trip() {
         for device in [None, Some(DeviceId::new("my phone").unwrap())] {
             let run = EdgeRun { edge: "r1/edge/2".parse().unwrap(), number: 0xbeef };
             let (user, device_type) = (user("t", "u"), "my phone".to_owned());

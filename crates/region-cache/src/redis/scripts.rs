@@ -1,14 +1,13 @@
-//! What Redis does at once, by its own clock. A server that was started anew is taught them again
-//! by the library.
+//! Lua scripts that Redis runs atomically, using its own clock. The `redis` crate reloads them
+//! after a server restart.
 
 use std::sync::LazyLock;
 
 use ::redis::Script;
 
-/// All of them.
 pub(super) struct Scripts {
     pub(super) beat: Script,
-    pub(super) order: Script,
+    pub(super) end_session: Script,
     pub(super) register: Script,
     pub(super) unregister: Script,
     pub(super) sessions: Script,
@@ -20,7 +19,7 @@ pub(super) static SCRIPTS: LazyLock<Scripts> = LazyLock::new(|| {
     let with = |parts: &[&str]| Script::new(&parts.concat());
     Scripts {
         beat: with(&[NOW_MS, BEAT]),
-        order: with(&[ORDER]),
+        end_session: with(&[END_SESSION]),
         register: with(&[NOW_MS, NOTE_SEEN, REGISTER]),
         unregister: with(&[NOW_MS, NOTE_SEEN, UNREGISTER]),
         sessions: with(&[NOW_MS, SESSIONS]),
@@ -42,7 +41,7 @@ local function note_seen(how, key, device, ttl, most)
 end
 ";
 
-/// Keys: runs, the orders of this one. Arguments: the run, how long it lives.
+/// Keys: the live runs, this run's end requests. Arguments: the run, its TTL.
 const BEAT: &str = "
 redis.call('ZADD', KEYS[1], now + ARGV[2], ARGV[1])
 redis.call('ZREMRANGEBYSCORE', KEYS[1], '-inf', now)
@@ -52,14 +51,15 @@ redis.call('DEL', KEYS[2])
 return {redis.call('ZRANGE', KEYS[1], 0, -1), orders}
 ";
 
-/// Key: the orders of a run. Arguments: a session, how long they wait.
-const ORDER: &str = "
+/// Key: a run's end requests. Arguments: the session number, the TTL of the requests.
+const END_SESSION: &str = "
 redis.call('RPUSH', KEYS[1], ARGV[1])
 redis.call('PEXPIRE', KEYS[1], ARGV[2])
 ";
 
-/// Keys: a user's sessions, their devices. Arguments: session, device, ttl and most of each; and if
-/// it is to be counted: device type, most of that, the runs that live.
+/// Keys: a user's sessions, the user's devices. Arguments: session, device, TTL and maximum number
+/// of sessions, TTL and maximum number of devices. To enforce the session limit, these follow:
+/// device type, limit, the live runs.
 const REGISTER: &str = r"
 redis.call('ZREMRANGEBYSCORE', KEYS[1], '-inf', now)
 if ARGV[7] then
@@ -78,8 +78,8 @@ note_seen('CH', KEYS[2], ARGV[2], ARGV[5], ARGV[6])
 return 1
 ";
 
-/// Keys as above. Arguments: session, device, ttl and most of devices. A device that was forgotten
-/// meanwhile stays so.
+/// Keys: as for `REGISTER`. Arguments: session, device, TTL and maximum number of devices. A device
+/// that has been removed is not added again.
 const UNREGISTER: &str = "
 redis.call('ZREM', KEYS[1], ARGV[1])
 note_seen('XX', KEYS[2], ARGV[2], ARGV[3], ARGV[4])
@@ -88,8 +88,8 @@ note_seen('XX', KEYS[2], ARGV[2], ARGV[3], ARGV[4])
 /// Key: a user's sessions.
 const SESSIONS: &str = "return redis.call('ZRANGEBYSCORE', KEYS[1], '(' .. now, '+inf')";
 
-/// Key: a bucket, which holds when everything that was taken is paid for. Arguments: cost, burst and
-/// longest wait. All in microseconds.
+/// Key: a bucket, which stores the time at which it is full again. Arguments: cost, burst and
+/// longest wait. All times are in microseconds.
 const CHARGE: &str = "
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
@@ -100,7 +100,7 @@ redis.call('SET', KEYS[1], string.format('%.0f', paid), 'PX', math.ceil((paid - 
 return math.max(paid - room, 0)
 ";
 
-/// Key: the pages of a conversation. Arguments: name, page, most of them, ttl.
+/// Key: the pages of a conversation. Arguments: page name, page, maximum number of pages, TTL.
 const KEEP_PAGE: &str = "
 if redis.call('HLEN', KEYS[1]) >= tonumber(ARGV[3]) and redis.call('HEXISTS', KEYS[1], ARGV[1]) == 0 then
   redis.call('DEL', KEYS[1])

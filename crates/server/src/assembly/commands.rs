@@ -12,7 +12,7 @@ use wire::{ConversationId, RegionId, TenantId, UserId};
 
 use super::{Component, Node};
 
-/// How long a command waits for a conversation to move. The move continues after the timeout.
+/// Time that a command waits for a conversation to move. The move continues after the timeout.
 const MOVE_WAIT: Duration = Duration::from_secs(60);
 
 impl Node {
@@ -71,10 +71,10 @@ impl Node {
         user: Option<&UserId>,
     ) -> anyhow::Result<EndedSessions> {
         let Component::Edge(edge) = &self.component else {
-            bail!("{} is no edge; ask every edge", self.id)
+            bail!("{} is not an edge; send this command to every edge", self.id)
         };
         let sessions = edge.end_sessions(tenant, user);
-        tracing::info!(%tenant, user = ?user, sessions, "an operator has ended sessions");
+        tracing::info!(%tenant, user = ?user, sessions, "sessions ended by an admin command");
         Ok(EndedSessions { sessions })
     }
 
@@ -87,7 +87,8 @@ impl Node {
         let moved = tokio::time::timeout(MOVE_WAIT, self.core()?.move_conversation(id, to)).await;
         let Ok(moved) = moved else {
             bail!(
-                "it has not arrived within {} s; it goes on by itself: ask again",
+                "the move did not finish within {} s and continues in the background; \
+                 repeat the command to wait for it",
                 MOVE_WAIT.as_secs()
             );
         };
@@ -102,7 +103,7 @@ impl Node {
 
     fn core(&self) -> anyhow::Result<&Core> {
         let Component::Core(core) = &self.component else {
-            bail!("{} is no core; ask a core", self.id)
+            bail!("{} is not a core; send this command to a core", self.id)
         };
         Ok(core)
     }

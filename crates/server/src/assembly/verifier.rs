@@ -1,4 +1,4 @@
-//! Whom an edge believes: the tenants' identity providers, as the world says.
+//! Builds an edge's token verifier from the tenants' identity providers in the world file.
 
 use std::fs;
 use std::path::Path;
@@ -15,11 +15,11 @@ use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
 use topology::{IdentityProvider, World};
 
-/// Reads the providers' keys; those that the world names as files lie relative to `world_dir`.
-/// `dev`: the development key, which speaks for all tenants.
+/// Reads the identity providers' keys and builds the verifier. Key file paths are relative to
+/// `world_dir`. `dev` is the development key, which is valid for all tenants.
 ///
 /// # Errors
-/// When keys cannot be read or understood.
+/// Fails if a key cannot be read or parsed.
 pub(crate) fn verifier(
     world: &World,
     world_dir: &Path,
@@ -36,7 +36,9 @@ pub(crate) fn verifier(
             issuers.push(TenantIssuer {
                 tenant: tenant.id.clone(),
                 issuer,
-                jwks: jwks.with_context(|| format!("the keys of tenant {}", tenant.id))?,
+                jwks: jwks.with_context(|| {
+                    format!("cannot load the identity provider keys of tenant {}", tenant.id)
+                })?,
                 mapping: ClaimMapping { recipient, require, user_claim, user_prefix },
             });
         }
@@ -56,7 +58,7 @@ fn read(jwks: topology::Jwks, world_dir: &Path) -> anyhow::Result<Jwks> {
     Ok(Jwks::parse(&json)?)
 }
 
-/// An [`edge::Fetch`] over this machine's sockets, which trusts this machine's authorities.
+/// An [`edge::Fetch`] that uses the operating system's sockets and root certificates.
 pub(crate) fn fetch(url: String) -> BoxFuture<'static, Result<Document, FetchError>> {
     Box::pin(async move { get(&url).await.map_err(|error| format!("{url}: {error}").into()) })
 }

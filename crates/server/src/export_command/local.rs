@@ -1,4 +1,4 @@
-//! The log of a zone of the local mesh, through its control API: a batch a line.
+//! Reads a zone's log from the local mesh's control API, one batch per line.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,18 +19,18 @@ use crate::local_mesh::export::ExportRequest;
 pub(super) struct LocalLog {
     pub(super) dir: PathBuf,
     pub(super) zone: String,
-    /// Of the brokers: the mesh knows the zone's egress rule.
+    /// The broker hosts, which the mesh checks against the zone's egress rules.
     pub(super) hosts: Vec<String>,
 }
 
 impl LocalLog {
-    /// Fails if the mesh refuses this export.
+    /// Fails if the mesh rejects this export.
     pub(super) async fn check(&self) -> anyhow::Result<()> {
         self.ask(None).await.map(drop)
     }
 
     async fn ask(&self, from: Option<Cursors>) -> anyhow::Result<Incoming> {
-        // A mesh that was started again has another token.
+        // Read the discovery file each time, because a restarted mesh has a new token.
         let mesh = LocalMesh::find(&self.dir)?;
         let asked = ExportRequest { zone: self.zone.clone(), hosts: self.hosts.clone(), from };
         let request = Request::post(format!("{}/v1/export", mesh.control))
@@ -44,7 +44,7 @@ impl LocalLog {
         }
         match serde_json::from_slice::<ControlProblem>(&body.collect().await?.to_bytes()) {
             Ok(problem) => bail!("{}", problem.message),
-            Err(_) => bail!("the mesh answered with status {}", head.status.as_u16()),
+            Err(_) => bail!("the mesh responded with status {}", head.status.as_u16()),
         }
     }
 }

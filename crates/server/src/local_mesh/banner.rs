@@ -1,4 +1,5 @@
-//! What `hearth up` says when it is ready: what runs where, and what to try next.
+//! The banner that `hearth up` prints when it is ready: the running regions and tenants, and
+//! commands to try.
 
 use std::io;
 use std::path::Path;
@@ -8,19 +9,19 @@ use control_api::discovery::LocalMesh;
 
 use super::LocalWorld;
 
-/// Prints it.
+/// Prints the banner.
 ///
 /// # Errors
-/// When stdout cannot be written.
+/// Fails if stdout cannot be written.
 pub(super) fn print(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::Result<()> {
     pages(local)?;
-    what_runs(mesh, local, dir, wan)?;
+    overview(mesh, local, dir, wan)?;
     commands(local)
 }
 
-/// Two people at two regions' edges.
+/// Prints login URLs for two users, in the first and the last region.
 fn pages(local: &LocalMesh) -> io::Result<()> {
-    out::line("\n  Hearth is up. Open these in two browser windows, and chat:\n")?;
+    out::line("\n  Hearth is up. To chat, open these URLs in two browser windows:\n")?;
     for (user, region) in [("ann", local.regions.first()), ("bob", local.regions.last())] {
         let Some(region) = region else { continue };
         out::line(format_args!("    {}/#/login/{user}    {user} in {}", region.edge, region.name))?;
@@ -28,11 +29,15 @@ fn pages(local: &LocalMesh) -> io::Result<()> {
     Ok(())
 }
 
-fn what_runs(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::Result<()> {
+fn overview(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::Result<()> {
     let world = &mesh.resources.world;
-    let weather =
-        if wan { "with the delays of the world" } else { "without delays (--wan adds them)" };
-    out::line(format_args!("\n  World {}, {weather}. Data in {}.\n", world.name, dir.display()))?;
+    let latency =
+        if wan { "with simulated WAN latency" } else { "no simulated latency (add it with --wan)" };
+    out::line(format_args!(
+        "\n  World {}, {latency}. Data directory: {}\n",
+        world.name,
+        dir.display()
+    ))?;
     out::line(format_args!(
         "  {:<12} {:<28} {:<28} {:<16} cores, edges",
         "region", "edge", "admin", "zones"
@@ -56,7 +61,7 @@ fn what_runs(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io:
             wire::Durability::MultiRegion => {
                 "an acknowledged message survives the loss of any region"
             }
-            wire::Durability::Region => "an acknowledged message rests in its home region",
+            wire::Durability::Region => "an acknowledged message is durable in its home region",
         };
         let zone = &tenant.zone;
         out::line(format_args!(
@@ -67,7 +72,7 @@ fn what_runs(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io:
     if let Some(ca) = &local.ca {
         let ca = ca.display();
         out::line(format_args!(
-            "\n  The edges' certificate is of a local authority. Clients trust {ca}:\n\
+            "\n  The edges use a certificate from a local CA. Clients must trust {ca}:\n\
              \x20   curl --cacert {ca} …"
         ))?;
     }
@@ -79,22 +84,22 @@ fn commands(local: &LocalMesh) -> io::Result<()> {
         .map(|region| region.map(|region| region.name.as_str()).unwrap_or_default());
     let hearth = program();
     out::line(format_args!(
-        "\n  Try, each in a terminal of its own:\n\
-         \x20   {hearth} console        the mesh on a map\n\
+        "\n  Try these commands, each in its own terminal:\n\
+         \x20   {hearth} console        view the mesh on a map\n\
          \x20   {hearth} chat --user ann --region {near} @bob\n\
          \x20   {hearth} chat --user bob --region {far} @ann"
     ))?;
-    // With one region alone nobody would go on.
+    // With a single region, no other region could take over.
     if near != far {
         out::line(format_args!(
-            "    {hearth} region kill {near}        and go on chatting; then\n\
+            "    {hearth} region kill {near}        simulate an outage and keep chatting, then:\n\
              \x20   {hearth} region restore {near}"
         ))?;
     }
-    out::line("\n  Ctrl-C ends it in order.\n")
+    out::line("\n  Press Ctrl-C to shut down.\n")
 }
 
-/// How this program was called, so that the lines can be pasted.
+/// Returns the name by which this program was invoked, so that the printed commands can be pasted.
 fn program() -> String {
     std::env::args().next().unwrap_or_else(|| "hearth".into())
 }

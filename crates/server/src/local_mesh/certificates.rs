@@ -1,6 +1,6 @@
-//! `hearth up --tls`: an authority for this machine's names alone, and a certificate of it that all
-//! edges of the local mesh show. The authority stays in the data folder, so that whoever trusts it
-//! need not do so again after a restart.
+//! Certificates for `hearth up --tls`: a CA that is constrained to loopback names, and one
+//! certificate from it that all edges present. The CA persists in the data directory, so clients
+//! keep trusting it after a restart.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,25 +19,25 @@ use crate::authority;
 
 const CERT_FILE: &str = "edge-ca.pem";
 const KEY_FILE: &str = "edge-ca.key.pem";
-/// Browsers take no longer one. It is made anew at every start.
+/// The longest validity that browsers accept. The certificate is reissued at every start.
 const VALID_DAYS: i64 = 397;
 
-/// What edges show, and who vouches for it.
+/// The edges' TLS configuration and the CA that signed their certificate.
 pub(super) struct Certificates {
     pub(super) tls: Tls,
-    /// The file with the authority's certificate.
+    /// Path of the CA certificate.
     pub(super) ca: PathBuf,
 }
 
-/// Loads the authority of this folder, or makes one, and has it issue a certificate.
+/// Loads or creates the CA in `dir`, and issues a certificate for the edges.
 ///
 /// # Errors
-/// When the folder holds what it should not, or cannot be written.
+/// Fails if the directory contains an invalid CA or is not writable.
 pub(super) fn gather(dir: &Path) -> anyhow::Result<Certificates> {
     let [ca, key] = [CERT_FILE, KEY_FILE].map(|file| dir.join(file));
-    // The key is written last: without it there was none yet.
+    // The key is written last, so the CA is complete only if the key exists.
     if !key.exists() {
-        let (cert_pem, key_pem) = new_authority().context("an authority for edges")?;
+        let (cert_pem, key_pem) = new_authority().context("cannot create the CA for edges")?;
         authority::write(&ca, &cert_pem)?;
         authority::write(&key, &key_pem)?;
     }
@@ -46,11 +46,11 @@ pub(super) fn gather(dir: &Path) -> anyhow::Result<Certificates> {
     };
     let (cert_pem, key_pem) = (read(&ca)?, read(&key)?);
     authority::refuse_exposed(&key)?;
-    let wrong = || format!("the authority in {} and {}", ca.display(), key.display());
+    let wrong = || format!("invalid CA in {} and {}", ca.display(), key.display());
     let issuer = KeyPair::from_pem(&key_pem)
         .and_then(|key| Issuer::from_ca_cert_pem(&cert_pem, key))
         .with_context(wrong)?;
-    let (chain, key_pem) = issue(&issuer).context("a certificate for edges")?;
+    let (chain, key_pem) = issue(&issuer).context("cannot issue the certificate for edges")?;
     Ok(Certificates { tls: Tls::from_pem(&chain, &key_pem, None)?, ca })
 }
 
@@ -62,7 +62,7 @@ fn new_authority() -> Result<(String, String), rcgen::Error> {
     params.distinguished_name.push(DnType::CommonName, "hearth up on this machine");
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    // Whoever steals it can be no other machine.
+    // Name constraints ensure that a stolen CA key cannot impersonate any other host.
     let permitted_subtrees = vec![
         GeneralSubtree::DnsName("localhost".to_owned()),
         GeneralSubtree::IpAddress(CidrSubnet::V4([127, 0, 0, 0], [255, 0, 0, 0])),
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_authority_stays_and_a_first_start_that_was_cut_short_makes_another() {
+    fn the_ca_persists_and_is_recreated_after_an_interrupted_first_start() {
         let dir = tempfile::tempdir().unwrap();
         let first = gather(dir.path()).unwrap().ca;
         let pem = || fs::read_to_string(&first).unwrap();

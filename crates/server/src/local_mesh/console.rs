@@ -1,5 +1,5 @@
-//! The console of the local mesh, shared by the admin listeners of all regions. It stands outside
-//! the nodes and reads their records directly, so it outlives any region.
+//! The console of the local mesh, shared by the admin listeners of all regions. It runs outside the
+//! nodes and reads their records directly, so it survives the loss of any region.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use super::LocalWorld;
 use super::region::Region;
 use crate::pages;
 
-const WHOLE_REGIONS: &str = "`hearth up` drains whole regions: name a region";
+const WHOLE_REGIONS: &str = "`hearth up` drains only whole regions: specify a region";
 
 impl LocalWorld {
     pub(super) fn console(self: &Arc<Self>, secret: String, tasks: Tasks) -> Arc<Console> {
@@ -57,7 +57,7 @@ impl LocalWorld {
             AdminCommand::Undrain(Target::Region(id)) => {
                 let region = self.region_at(*id)?;
                 let state = region.status().state;
-                ensure!(state == RegionState::Drained, "the region is {state}, and not drained");
+                ensure!(state == RegionState::Drained, "the region is {state}, not drained");
                 region.restore().await?;
             }
             AdminCommand::Drain(Target::Node(_)) | AdminCommand::Undrain(Target::Node(_)) => {

@@ -1,5 +1,5 @@
-//! The control API of the local mesh: what `hearth region` and its like ask. See [`control_api`] for
-//! the requests.
+//! The control API of the local mesh, used by `hearth region` and similar commands. See
+//! [`control_api`] for the requests.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use wire::NodeId;
 use super::LocalWorld;
 use super::export::ExportRequest;
 
-/// The routes, behind the token.
+/// Builds the router. All routes require the control token.
 pub(super) fn router(mesh: Arc<LocalWorld>, token: String) -> Router {
     let token: Arc<str> = format!("Bearer {token}").into();
     let commands = CommandRoutes {
@@ -56,8 +56,11 @@ async fn admit(token: Arc<str>, request: Request, next: Next) -> Response {
     if shown == Some(&*token) {
         next.run(request).await
     } else {
-        Problem(StatusCode::UNAUTHORIZED, "the control token of hearth.json is wanted".into())
-            .into_response()
+        Problem(
+            StatusCode::UNAUTHORIZED,
+            "missing or invalid token: use the control token from hearth.json".into(),
+        )
+        .into_response()
     }
 }
 
@@ -77,7 +80,7 @@ async fn change_region(
         "drain" => AdminCommand::Drain(target),
         _ => {
             return Err(Problem::conflict(format!(
-                "cannot {verb} a region; known: kill, restore, drain"
+                "cannot {verb} a region; valid actions: kill, restore, drain"
             )));
         }
     };
@@ -94,7 +97,11 @@ async fn change_node(
     let command = match verb.as_str() {
         "kill" => AdminCommand::Kill(Target::Node(id)),
         "restore" => AdminCommand::Restore(Target::Node(id)),
-        _ => return Err(Problem::conflict(format!("cannot {verb} a node; known: kill, restore"))),
+        _ => {
+            return Err(Problem::conflict(format!(
+                "cannot {verb} a node; valid actions: kill, restore"
+            )));
+        }
     };
     Detached(mesh).execute(&command).await.map_err(Problem::conflict)?;
     Ok(Json(region.status()))
@@ -107,12 +114,18 @@ async fn change_link(
     let (first, second) =
         (mesh.region(&a).map_err(not_found)?, mesh.region(&b).map_err(not_found)?);
     if first.id == second.id {
-        return Err(Problem::conflict(format!("a link has two ends; {a} is one region")));
+        return Err(Problem::conflict(format!(
+            "a link needs two different regions, but both are {a}"
+        )));
     }
     let command = match verb.as_str() {
         "cut" => AdminCommand::Cut(first.id, second.id),
         "heal" => AdminCommand::Heal(first.id, second.id),
-        _ => return Err(Problem::conflict(format!("cannot {verb} a link; known: cut, heal"))),
+        _ => {
+            return Err(Problem::conflict(format!(
+                "cannot {verb} a link; valid actions: cut, heal"
+            )));
+        }
     };
     Detached(mesh).execute(&command).await.map_err(Problem::conflict)?;
     Ok(Json(LinkStatus { a, b, cut: verb == "cut" }))

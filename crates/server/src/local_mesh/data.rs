@@ -1,13 +1,13 @@
-//! The data folder of a local mesh: one process at a time, one world for its life, the same ports
-//! as last time.
+//! The data directory of a local mesh. It is used by one process at a time, is bound to one world,
+//! and records the ports to reuse after a restart.
 //!
-//! | in `DATA` | what |
+//! | path in `DATA` | contents |
 //! |---|---|
-//! | `REGION/` | what rests in that region, and nothing of any other |
-//! | `keys/` | the development keys and the CA of the mesh; no user data |
-//! | `world.toml` | the world it was first started with |
-//! | `ports.json` | the ports of every node, so that clients find them again after a restart |
-//! | `hearth.lock`, `hearth.json` | who runs it now, and how the other commands find it |
+//! | `REGION/` | the data stored in that region, and none from other regions |
+//! | `keys/` | the development keys and the mesh CA; no user data |
+//! | `world.toml` | the world that the mesh was last started with |
+//! | `ports.json` | the ports of all nodes, so that clients can reconnect after a restart |
+//! | `hearth.lock`, `hearth.json` | the lock of the running process, and its discovery file |
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
@@ -22,17 +22,17 @@ use serde::{Deserialize, Serialize};
 use topology::World;
 use wire::{NodeId, NodeRole};
 
-/// An opened data folder, locked for this process.
+/// An open data directory, locked by this process.
 pub(super) struct Data {
     dir: PathBuf,
     _lock: File,
 }
 
 impl Data {
-    /// Creates the folder if need be and locks it.
+    /// Creates the directory if necessary and locks it.
     ///
     /// # Errors
-    /// When another mesh runs on it, or it cannot be written.
+    /// Fails if another mesh is using the directory, or it is not writable.
     pub(super) fn open(dir: &Path) -> anyhow::Result<Self> {
         private_folder(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let path = dir.join("hearth.lock");
@@ -40,14 +40,15 @@ impl Data {
         let lock = lock.with_context(|| format!("cannot write {}", path.display()))?;
         match lock.try_lock() {
             Ok(()) => {
-                auth::private::discard_drafts(dir)
-                    .and_then(|()| auth::private::discard_drafts(&LocalMesh::keys(dir)))
+                auth::private::remove_temp_files(dir)
+                    .and_then(|()| auth::private::remove_temp_files(&LocalMesh::keys(dir)))
                     .with_context(|| format!("cannot write {}", dir.display()))?;
                 Ok(Self { dir: dir.to_owned(), _lock: lock })
             }
             Err(TryLockError::WouldBlock) => {
                 bail!(
-                    "another mesh runs on {}: end it first, or give this one its own --data DIR",
+                    "another mesh is running in {}: stop it first, or use a different \
+                     --data DIR",
                     dir.display()
                 )
             }
@@ -61,11 +62,12 @@ impl Data {
         &self.dir
     }
 
-    /// The world: the given file, or the one this folder was started with, or the default. A folder
-    /// keeps its world, as long as every region, zone and tenant in it keeps its number and place.
+    /// Returns the world from the given file, or else the one saved in this directory, or else the
+    /// default, and saves it. A new world must preserve the ID and placement of every existing
+    /// region, zone and tenant.
     ///
     /// # Errors
-    /// When the file is not a valid world, or contradicts what this folder already holds.
+    /// Fails if the file is not a valid world, or is incompatible with the saved one.
     pub(super) fn world(&self, given: Option<&Path>) -> anyhow::Result<World> {
         let kept_path = self.dir.join("world.toml");
         let kept = match fs::read_to_string(&kept_path) {
@@ -85,7 +87,10 @@ impl Data {
         let world = World::parse(&text).map_err(|errors| anyhow::anyhow!("{name}: {errors}"))?;
         if let Some(kept) = kept.as_deref().and_then(|text| World::parse(text).ok()) {
             check_same_ids(&kept, &world).map_err(|why| {
-                anyhow::anyhow!("{name} does not fit what {} holds: {why}", self.dir.display())
+                anyhow::anyhow!(
+                    "{name} is incompatible with the existing data in {}: {why}",
+                    self.dir.display()
+                )
             })?;
         }
         if kept.as_deref() != Some(text.as_str()) {
@@ -95,11 +100,11 @@ impl Data {
         Ok(world)
     }
 
-    /// An address for every node and listener of the world: last time's where they are free, else
-    /// fresh ones.
+    /// Assigns a port to every node and listener, reusing the ports of the previous run if they are
+    /// free.
     ///
     /// # Errors
-    /// When the machine has no free ports.
+    /// Fails if the machine has no free ports.
     pub(super) async fn ports(&self, world: &World) -> anyhow::Result<Ports> {
         let path = self.dir.join("ports.json");
         let last: Ports = fs::read(&path)
@@ -130,21 +135,21 @@ impl Data {
     }
 }
 
-/// Creates the folder for its user alone. One that is there and empty becomes so too: it was made
-/// for this.
+/// Creates a directory that only its owner can access. An existing empty directory is restricted
+/// too, on the assumption that it was created for the mesh.
 fn private_folder(dir: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let is_empty = fs::read_dir(dir)?.next().is_none();
     if is_empty { fs::set_permissions(dir, fs::Permissions::from_mode(0o700)) } else { Ok(()) }
 }
 
-/// What rests in a folder rests by number: a world that gives a number another meaning would move
-/// people's data.
+/// Checks that `new` preserves the IDs in `kept`. Stored data refers to regions and zones by ID, so
+/// reassigning an ID would relocate user data.
 fn check_same_ids(kept: &World, new: &World) -> Result<(), String> {
     for old in &kept.regions {
         match new.region(old.id) {
             Some(now) if now.name == old.name => {}
-            _ => return Err(format!("region {} had the number {}", old.name, old.id.0)),
+            _ => return Err(format!("region {} must keep its ID {}", old.name, old.id.0)),
         }
     }
     for old in &kept.zones {
@@ -152,7 +157,7 @@ fn check_same_ids(kept: &World, new: &World) -> Result<(), String> {
             Some(now) if now.name == old.name && now.regions.starts_with(&old.regions) => {}
             _ => {
                 return Err(format!(
-                    "zone {} had the number {} and other regions",
+                    "zone {} must keep its ID {} and its existing regions",
                     old.name, old.id.0
                 ));
             }
@@ -161,13 +166,13 @@ fn check_same_ids(kept: &World, new: &World) -> Result<(), String> {
     for old in &kept.tenants {
         match new.tenant(&old.id) {
             Some(now) if now.zone == old.zone => {}
-            _ => return Err(format!("tenant {} lives in another zone", old.id)),
+            _ => return Err(format!("tenant {} must stay in its original zone", old.id)),
         }
     }
     Ok(())
 }
 
-/// Loopback ports by node (`r1/core/2`) or region name.
+/// Loopback ports, keyed by node ID (`r1/core/2`) or region name.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Ports {
     control: u16,
@@ -198,7 +203,7 @@ fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
 
-/// Ports found free, held until all are found so that none is found twice.
+/// Keeps the sockets bound until all ports are assigned, so that no port is assigned twice.
 #[derive(Default)]
 struct PortReservations {
     tcp: Vec<net::Listener>,
@@ -230,7 +235,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_folder_is_locked_keeps_its_world_and_its_ports() {
+    async fn a_data_directory_is_locked_and_keeps_its_world_and_ports() {
         let dir = tempfile::tempdir().unwrap();
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
         let data = Data::open(dir.path()).unwrap();
@@ -242,7 +247,7 @@ mod tests {
         let (first, again) = (data.ports(&world).await.unwrap(), data.ports(&world).await.unwrap());
         assert_eq!((first.control(), first.mesh), (again.control(), again.mesh));
         let other = data.world(Some(Path::new("one-region"))).unwrap_err().to_string();
-        assert!(other.contains("does not fit"), "{other}");
+        assert!(other.contains("is incompatible with"), "{other}");
         assert_eq!(data.world(None).unwrap(), world);
         drop(data);
         Data::open(dir.path()).unwrap();

@@ -1,4 +1,4 @@
-//! The log of a zone for `hearth export`, which cannot open the store of a running mesh.
+//! Streams a zone's log to `hearth export`, which cannot open the embedded store of a running mesh.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,18 +15,19 @@ use super::LocalWorld;
 const REGION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BATCHES_AT_ONCE: usize = 64;
 
-/// `POST /v1/export`. The answer has an [`export::Batch`] a line, for as long as the caller reads.
+/// The body of `POST /v1/export`. The response streams one [`export::Batch`] per line until the
+/// client disconnects.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ExportRequest {
     pub(crate) zone: String,
-    /// Where the records go.
+    /// The destination hosts, which are checked against the zone's egress rules.
     pub(crate) hosts: Vec<String>,
-    /// None: only check the zone and the hosts.
+    /// The start position. If `None`, only the zone and the hosts are validated.
     pub(crate) from: Option<export::Cursors>,
 }
 
-/// A batch a line, as the first living region of the zone reads them. The body ends when that
-/// region does, and the export asks again.
+/// Streams one batch per line from the zone's first running region. The body ends if that region
+/// stops, and the exporter then sends a new request.
 pub(super) async fn lines(mesh: &LocalWorld, asked: ExportRequest) -> anyhow::Result<Body> {
     let resources = &mesh.resources;
     let zone = resources.services.exportable(&resources.world, &asked.zone, &asked.hosts)?;

@@ -1,7 +1,7 @@
-//! One node of the local mesh: a runtime of its own with a core or an edge in it, so that killing
-//! it is dropping it.
+//! One node of the local mesh: a core or an edge on its own runtime, so that dropping the runtime
+//! kills the node.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -18,11 +18,11 @@ use super::resources::Resources;
 use crate::assembly::{Component, ComponentPlan, CorePlan, EdgePlan, Node, Plan};
 use crate::observation;
 
-/// A killed node's sockets are closed within this; longer, and a restart takes other ports.
+/// Time allowed for a killed node's runtime to shut down and close its sockets.
 const KILL_WAIT: Duration = Duration::from_secs(5);
-/// So long an edge that ends waits for the answers to its sessions.
+/// Time that a stopping edge waits for the responses to its sessions' pending requests.
 const DRAIN_WAIT: Duration = Duration::from_secs(4);
-/// An orderly stop may take so long.
+/// Timeout for a graceful stop.
 const STOP_WAIT: Duration = Duration::from_secs(5);
 
 /// A running node.
@@ -34,10 +34,10 @@ pub(super) struct RunningNode {
 }
 
 impl RunningNode {
-    /// Starts it. Blocks: call it where that is allowed, outside of any runtime.
+    /// Starts the node. Blocks, so it must not be called from an async context.
     ///
     /// # Errors
-    /// When a socket cannot be bound or a certificate is refused.
+    /// Fails if a socket cannot be bound or a certificate is rejected.
     pub(super) fn start(resources: &Arc<Resources>, id: NodeId) -> anyhow::Result<Self> {
         let nodes = resources.world.nodes().len();
         let cores = thread::available_parallelism().map_or(1, usize::from);
@@ -49,19 +49,18 @@ impl RunningNode {
             .thread_name(id.to_string())
             .enable_all()
             .build()
-            .context("a runtime")?;
+            .context("cannot create a runtime")?;
         let plan = plan(resources, &id)?;
         let node = runtime.block_on(Node::start(plan)).with_context(|| format!("node {id}"))?;
         runtime.spawn(record(node.clone(), Arc::clone(&recorder), Arc::clone(resources)));
         if id.role == NodeRole::Edge {
             let url = resources.edge_url(&id);
-            resources.open_edges.lock().unwrap_or_else(PoisonError::into_inner).insert(id, url);
+            resources.open_edges.lock().insert(id, url);
         }
         Ok(Self { node, recorder, runtime: Some(runtime), resources: Arc::clone(resources) })
     }
 
-    /// Drops its tasks and sockets where they stand, as the death of its process would. Blocks as
-    /// `start` does.
+    /// Drops the node's tasks and sockets abruptly, like a process crash. Blocks, like `start`.
     pub(super) fn kill(mut self) {
         self.forget();
         self.node.mesh.crash();
@@ -70,13 +69,13 @@ impl RunningNode {
         }
     }
 
-    /// Hands over what it has and ends. Blocks as `start` does.
+    /// Shuts the node down gracefully. Blocks, like `start`.
     pub(super) fn stop(mut self) {
         self.forget();
         if let Some(runtime) = self.runtime.take() {
             runtime.block_on(async {
                 if self.node.id.role == NodeRole::Edge {
-                    // Sessions are told, and get the answers that they wait for.
+                    // Notify the sessions and deliver their pending responses.
                     let drain = self.node.drain(Duration::ZERO);
                     let _ = tokio::time::timeout(DRAIN_WAIT, drain).await;
                 }
@@ -86,17 +85,13 @@ impl RunningNode {
         }
     }
 
-    /// No client is sent to it from now on.
+    /// Stops redirecting clients to this node.
     pub(super) fn forget(&self) {
-        self.resources
-            .open_edges
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&self.node.id);
+        self.resources.open_edges.lock().remove(&self.node.id);
     }
 }
 
-/// Ends with the node's runtime.
+/// Records the node's state for the console until its runtime shuts down.
 async fn record(node: Node, recorder: Arc<Recorder>, resources: Arc<Resources>) {
     let health = || {
         let copy = replica::status(&resources.store, node.id.region);
@@ -109,7 +104,7 @@ async fn record(node: Node, recorder: Arc<Recorder>, resources: Arc<Resources>) 
     observation::record(&node, &recorder, health).await;
 }
 
-/// What a node of the local mesh does for others.
+/// Returns the lifecycle state of a local node.
 pub(super) fn state(node: &Node) -> State {
     let (is_draining, is_through) = match &node.component {
         Component::Core(core) => (core.status().draining, core.is_drained()),
@@ -137,7 +132,9 @@ fn plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<Plan> {
             limits: resources.limits.core.clone(),
             services: resources.services(id),
         }),
-        NodeRole::Worker => anyhow::bail!("the cores of a local mesh run its services"),
+        NodeRole::Worker => {
+            anyhow::bail!("a local mesh has no workers: its cores run the services")
+        }
         NodeRole::Edge => {
             let lookup = Arc::clone(resources);
             let options = edge::EdgeOptions {

@@ -1,6 +1,6 @@
-//! A region of the local mesh: its nodes, and what may be done to all of them at once.
+//! A region of the local mesh: its nodes, and the operations that apply to all of them.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin::Readiness;
@@ -8,6 +8,7 @@ use admin::console::{Cursor, Report, State};
 use anyhow::{Context as _, bail};
 use control_api::discovery::LocalRegion;
 use control_api::{NodeStatus, RegionState, RegionStatus};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use wire::{NodeId, NodeRole, RegionId};
 
@@ -18,17 +19,17 @@ use crate::assembly::Node;
 use crate::observation;
 use crate::status::Status;
 
-/// Sessions of a draining edge are asked to leave over this time.
+/// A draining edge spreads the disconnection of its sessions over this time.
 const DRAIN_WINDOW: Duration = Duration::from_secs(2);
-/// A drain that is not through by then is given up.
+/// Timeout for draining a region.
 const DRAIN_WAIT: Duration = Duration::from_secs(30);
 
-/// A region, running or not.
+/// A region, which may be running or killed.
 pub(super) struct Region {
     pub(super) id: RegionId,
     pub(super) about: LocalRegion,
     resources: Arc<Resources>,
-    /// One change at a time; reading the status waits for none.
+    /// Serializes state changes. Reading the status does not take this lock.
     changing: tokio::sync::Mutex<()>,
     now: Mutex<Inner>,
 }
@@ -50,12 +51,13 @@ impl Region {
         }
     }
 
-    /// Starts every node; the replica is open already. Blocks.
+    /// Starts all nodes. The replica must already be open. Blocks.
     ///
     /// # Errors
-    /// When one does not start; those that did run on.
+    /// Fails if a node cannot start. The nodes that have already started keep running.
     pub(super) fn start(&self) -> anyhow::Result<()> {
-        let region = self.resources.world.region(self.id).context("a region of the world")?;
+        let region =
+            self.resources.world.region(self.id).context("the region is not in the world file")?;
         for node in region.nodes() {
             let node = RunningNode::start(&self.resources, node)?;
             self.now().nodes.push(node);
@@ -64,32 +66,33 @@ impl Region {
         Ok(())
     }
 
-    /// Every node, every socket and the replica, at once and mid-write.
+    /// Simulates a crash: stops all nodes, their sockets and the replica immediately, even during a
+    /// write.
     ///
     /// # Errors
-    /// When it is dead already.
+    /// Fails if the region is already killed.
     pub(super) async fn kill(self: &Arc<Self>) -> anyhow::Result<()> {
-        // Not `changing`: death does not wait for a drain.
+        // Do not lock `changing`: a crash does not wait for a drain to finish.
         let nodes = {
             let mut now = self.now();
             if now.state == RegionState::Killed {
-                bail!("region {} is killed already; restore it first", self.about.name);
+                bail!("region {} is already killed; restore it first", self.about.name);
             }
             now.state = RegionState::Killed;
             std::mem::take(&mut now.nodes)
         };
         self.resources.store.kill(self.id);
         blocking(move || {
-            each_at_once(nodes, RunningNode::kill);
+            for_each_in_parallel(nodes, RunningNode::kill);
             Ok(())
         })
         .await
     }
 
-    /// From killed or drained to up.
+    /// Restarts a killed or drained region.
     ///
     /// # Errors
-    /// When it is up, or its replica or a node does not start.
+    /// Fails if the region is up or draining, or if its replica or a node cannot start.
     pub(super) async fn restore(self: &Arc<Self>) -> anyhow::Result<()> {
         let _one = self.changing.lock().await;
         let state = self.now().state;
@@ -98,7 +101,11 @@ impl Region {
                 bail!("region {} is {state}; nothing to restore", self.about.name)
             }
             RegionState::Killed => {
-                self.resources.store.restore(self.id).await.context("the replica")?;
+                self.resources
+                    .store
+                    .restore(self.id)
+                    .await
+                    .context("cannot restore the replica")?;
             }
             RegionState::Drained => self.stop().await?,
         }
@@ -106,17 +113,18 @@ impl Region {
         blocking(move || this.start()).await
     }
 
-    /// Hands its shards to others, then asks its sessions to leave. It runs on, with nothing to do.
+    /// Hands the region's shards over to other regions and closes its sessions. The nodes keep
+    /// running.
     ///
     /// # Errors
-    /// When it is not up, or somebody does not take over in time.
+    /// Fails if the region is not up, or the drain times out.
     pub(super) async fn drain(self: &Arc<Self>) -> anyhow::Result<()> {
         let _one = self.changing.lock().await;
         {
             let mut now = self.now();
             if now.state != RegionState::Up {
                 bail!(
-                    "region {} is {}; only one that is up can be drained",
+                    "region {} is {}; only a region that is up can be drained",
                     self.about.name,
                     now.state
                 );
@@ -127,7 +135,7 @@ impl Region {
         let drained = tokio::time::timeout(DRAIN_WAIT, self.drain_nodes()).await;
         let mut now = self.now();
         if now.state == RegionState::Killed {
-            bail!("region {} was killed while it drained", self.about.name);
+            bail!("region {} was killed while draining", self.about.name);
         }
         match drained {
             Ok(()) => {
@@ -137,7 +145,7 @@ impl Region {
             Err(_) => {
                 now.state = RegionState::Up;
                 bail!(
-                    "region {}: nobody took over all of it within {} s",
+                    "region {} did not finish draining within {} s",
                     self.about.name,
                     DRAIN_WAIT.as_secs()
                 )
@@ -147,57 +155,57 @@ impl Region {
 
     async fn drain_nodes(&self) {
         let nodes: Vec<_> = self.now().nodes.iter().map(|running| running.node.clone()).collect();
-        // All of them first, so that none hands over to the next.
+        // Mark all nodes first, so that none hands its work to another node of this region.
         for node in &nodes {
             node.mesh.set_draining(true);
         }
         futures_util::future::join_all(nodes.iter().map(|node| node.drain(DRAIN_WINDOW))).await;
     }
 
-    /// Ends every node in order; edges first, so that cores can still answer them.
+    /// Stops all nodes gracefully. Edges stop first, so that cores can still respond to them.
     ///
     /// # Errors
-    /// When the machine cannot run it.
+    /// Fails if the blocking task panics.
     pub(super) async fn stop(&self) -> anyhow::Result<()> {
         self.stop_edges().await?;
         let cores = std::mem::take(&mut self.now().nodes);
         blocking(move || {
-            each_at_once(cores, RunningNode::stop);
+            for_each_in_parallel(cores, RunningNode::stop);
             Ok(())
         })
         .await
     }
 
-    /// Ends the edges; their sessions get their answers and are told.
+    /// Stops the edges, after they have notified their sessions and delivered pending responses.
     ///
     /// # Errors
-    /// When the machine cannot run it.
+    /// Fails if the blocking task panics.
     pub(super) async fn stop_edges(&self) -> anyhow::Result<()> {
         let edges: Vec<_> = {
             let is_edge = |node: &mut RunningNode| node.node.id.role == NodeRole::Edge;
             self.now().nodes.extract_if(.., is_edge).collect()
         };
         blocking(move || {
-            each_at_once(edges, RunningNode::stop);
+            for_each_in_parallel(edges, RunningNode::stop);
             Ok(())
         })
         .await
     }
 
-    /// No client is sent to its edges from now on.
+    /// Stops redirecting clients to this region's edges.
     pub(super) fn forget(&self) {
         self.now().nodes.iter().for_each(RunningNode::forget);
     }
 
-    /// One node, at once; the replica stays.
+    /// Simulates a crash of one node. The replica keeps running.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Fails if the node is not running.
     pub(super) async fn kill_node(&self, id: &NodeId) -> anyhow::Result<()> {
         let node = {
             let mut now = self.now();
             let at = now.nodes.iter().position(|running| running.node.id == *id);
-            now.nodes.remove(at.with_context(|| format!("node {id} does not run"))?)
+            now.nodes.remove(at.with_context(|| format!("node {id} is not running"))?)
         };
         blocking(move || {
             node.kill();
@@ -206,10 +214,10 @@ impl Region {
         .await
     }
 
-    /// Starts one node that was killed.
+    /// Restarts a killed node.
     ///
     /// # Errors
-    /// When it runs, the region does not, or it does not start.
+    /// Fails if the node is already running, the region is not up, or the node cannot start.
     pub(super) async fn restore_node(&self, id: &NodeId) -> anyhow::Result<()> {
         let _one = self.changing.lock().await;
         {
@@ -218,7 +226,7 @@ impl Region {
                 bail!("region {} is {}; restore the region", self.about.name, now.state);
             }
             if now.nodes.iter().any(|running| running.node.id == *id) {
-                bail!("node {id} runs already");
+                bail!("node {id} is already running");
             }
         }
         let (resources, id) = (Arc::clone(&self.resources), id.clone());
@@ -227,7 +235,7 @@ impl Region {
         Ok(())
     }
 
-    /// One of its cores that runs and gives nothing away.
+    /// Returns a running core, if the region is up.
     pub(super) fn running_core(&self) -> Option<Node> {
         let now = self.now();
         let mut nodes = now.nodes.iter().map(|running| &running.node);
@@ -237,22 +245,22 @@ impl Region {
             .cloned()
     }
 
-    /// Its edges that run.
+    /// Returns the running edges.
     pub(super) fn edges(&self) -> Vec<Node> {
         let now = self.now();
         let nodes = now.nodes.iter().map(|running| &running.node);
         nodes.filter(|node| node.id.role == NodeRole::Edge).cloned().collect()
     }
 
-    /// What one of its nodes tells the console; none when that does not run here.
+    /// Returns a node's console report, or `None` if the node is not running in this region.
     pub(super) fn report(&self, id: &NodeId, cursor: Cursor) -> Option<Report> {
         let now = self.now();
         let running = now.nodes.iter().find(|running| running.node.id == *id)?;
         Some(running.recorder.report(cursor, observation::presence(&running.node)))
     }
 
-    /// `/status` of its admin listener: that of one node, a running core if there is one, and
-    /// beside it the fields of the region.
+    /// Returns the `/status` of the region's admin listener: the status of one node, preferably a
+    /// running core, plus the region's own fields.
     pub(super) fn admin_status(&self) -> Value {
         let (world, region) = (&self.resources.world, self.status());
         let running: Vec<_> = self.now().nodes.iter().map(|running| running.node.clone()).collect();
@@ -302,7 +310,8 @@ impl Region {
         status
     }
 
-    /// Ready when the region is up, its copy takes writes and none of its nodes has a trouble. Why it is not ready, in sentences.
+    /// Returns the reasons why the region is not ready. It is ready if it is up, its replica
+    /// accepts writes, and no node reports a problem.
     pub(super) fn troubles(&self) -> Vec<String> {
         let now = self.now();
         let mut reasons = Vec::new();
@@ -318,12 +327,12 @@ impl Region {
     }
 
     fn now(&self) -> MutexGuard<'_, Inner> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+        self.now.lock()
     }
 }
 
-/// Each node in a thread of its own; returns when all are through.
-fn each_at_once(nodes: Vec<RunningNode>, end: fn(RunningNode)) {
+/// Calls `end` on each node in its own thread, and waits for all of them.
+fn for_each_in_parallel(nodes: Vec<RunningNode>, end: fn(RunningNode)) {
     std::thread::scope(|scope| {
         for node in nodes {
             scope.spawn(move || end(node));
@@ -334,5 +343,5 @@ fn each_at_once(nodes: Vec<RunningNode>, end: fn(RunningNode)) {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
-    tokio::task::spawn_blocking(work).await.context("the work panicked")?
+    tokio::task::spawn_blocking(work).await.context("a blocking task panicked")?
 }

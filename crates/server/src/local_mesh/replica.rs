@@ -1,4 +1,4 @@
-//! How the regions' copies of the store are, for operators: in `region status`, `/readyz`, metrics.
+//! Reports the health of each region's store replica in `region status`, `/readyz` and metrics.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +10,12 @@ use tokio_util::sync::CancellationToken;
 use topology::World;
 use wire::RegionId;
 
-/// How often the metrics are set.
-const EVERY: Duration = Duration::from_secs(1);
-/// The states of a copy, each a value of a label.
+/// Interval between metric updates.
+const METRICS_INTERVAL: Duration = Duration::from_secs(1);
+/// The replica states, which are the values of the `state` label.
 const STATES: [&str; 5] = ["open", "full", "failed", "killed", "closed"];
 
-/// How the copy of a region is.
+/// Returns the status of a region's replica.
 pub(super) fn status(store: &Embedded, region: RegionId) -> Option<ReplicaStatus> {
     let health = store.health(region)?;
     let state = match health.state {
@@ -33,9 +33,9 @@ pub(super) fn status(store: &Embedded, region: RegionId) -> Option<ReplicaStatus
     })
 }
 
-/// Sets the metrics, now and again.
+/// Updates the replica metrics periodically until `stop` is cancelled.
 pub(super) async fn measure(store: Arc<Embedded>, world: Arc<World>, stop: CancellationToken) {
-    let mut tick = interval(EVERY);
+    let mut tick = interval(METRICS_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {

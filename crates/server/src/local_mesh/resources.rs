@@ -1,9 +1,9 @@
-//! What the nodes of a local mesh are made of: one world, one CA, one set of keys, one store with a
-//! replica a region.
+//! The resources that the nodes of a local mesh share: the world, the CA, the keys, and a store
+//! with one replica per region.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -11,7 +11,8 @@ use auth::{DevIssuer, Keys, Verifier};
 use control_api::discovery::LocalMesh;
 use mesh::Identity;
 use net::{ConditionedNet, Conditions, Net};
-use region_cache::{RedisOptions, Regional};
+use parking_lot::Mutex;
+use region_cache::{RedisOptions, RegionCache};
 use store::embedded::{Embedded, EmbeddedOptions, OpenReport};
 use topology::World;
 use wire::{NodeId, RegionId, ZoneId};
@@ -22,53 +23,53 @@ use crate::limits::UpLimits;
 use crate::services::Services;
 use crate::{assembly, authority};
 
-/// Everything that outlives a single node.
+/// The state that outlives individual nodes.
 pub(super) struct Resources {
     pub(super) world: Arc<World>,
     pub(super) ports: Ports,
     pub(super) verifier: Arc<Verifier>,
-    /// Signs tokens for whoever is on this machine.
+    /// Signs development tokens for clients on this machine.
     pub(super) dev: DevIssuer,
     pub(super) store: Arc<Embedded>,
     pub(super) conditions: Conditions,
-    /// The edges that take clients now, with their URLs: where the others send those that they may
-    /// not serve.
+    /// The edges that currently accept clients, with their URLs. Other edges redirect the clients
+    /// that they may not serve to these.
     pub(super) open_edges: Mutex<BTreeMap<NodeId, String>>,
-    /// What the edges show to clients; none: no TLS.
+    /// The edges' TLS certificates, or `None` if TLS is disabled.
     pub(super) certificates: Option<Certificates>,
     identities: BTreeMap<NodeId, Identity>,
-    /// What the edges of each region share.
-    regional: BTreeMap<RegionId, Regional>,
-    /// The servers that keep it instead.
+    /// The in-process state that the edges of each region share.
+    regional: BTreeMap<RegionId, RegionCache>,
+    /// The Redis servers that hold this state instead, by zone.
     redis: BTreeMap<ZoneId, RedisOptions>,
     wan: bool,
     pub(super) limits: UpLimits,
     pub(super) services: Services,
-    /// Absolute.
+    /// Absolute path of the data directory.
     data_dir: PathBuf,
 }
 
-/// How the mesh was asked for.
+/// The command-line settings of the mesh.
 pub(super) struct ResourceOptions<'a> {
-    /// Where the key files that the world names are.
+    /// The directory against which key file paths in the world file are resolved.
     pub(super) world_dir: &'a Path,
-    /// Whether distance takes time.
+    /// Whether to simulate inter-region latency and packet loss.
     pub(super) wan: bool,
-    /// Whether edges speak TLS.
+    /// Whether edges serve clients over TLS.
     pub(super) tls: bool,
-    /// Regions that may start although acknowledged records in them are destroyed.
+    /// Regions that may start even though their replica has lost acknowledged records.
     pub(super) accept_loss: &'a [String],
     pub(super) limits: UpLimits,
     pub(super) services: Services,
-    /// Zones whose soft state is in a Redis, and where that is.
+    /// Pairs of a zone name and the address of the Redis server that holds its soft state.
     pub(super) redis: &'a [(String, String)],
 }
 
 impl Resources {
-    /// Opens the store and makes or loads the keys.
+    /// Opens the store, and loads or creates the keys.
     ///
     /// # Errors
-    /// When the data folder holds what it should not, or cannot be written.
+    /// Fails if the data directory has invalid contents or is not writable.
     pub(super) fn gather(
         data: &Data,
         world: World,
@@ -76,7 +77,8 @@ impl Resources {
         settings: &ResourceOptions<'_>,
     ) -> anyhow::Result<(Self, OpenReport)> {
         let keys_dir = LocalMesh::keys(data.dir());
-        let keys = Keys::load_or_create(&keys_dir).context("the development keys")?;
+        let keys = Keys::load_or_create(&keys_dir)
+            .context("cannot load or create the development keys")?;
         let verifier = assembly::verifier(
             &world,
             settings.world_dir,
@@ -87,7 +89,9 @@ impl Resources {
         let certificates = settings.tls.then(|| certificates::gather(&keys_dir)).transpose()?;
         let mut identities = BTreeMap::new();
         for node in world.nodes() {
-            let identity = ca.issue(&node).with_context(|| format!("a certificate for {node}"))?;
+            let identity = ca
+                .issue(&node)
+                .with_context(|| format!("cannot issue a certificate for {node}"))?;
             identities.insert(node, identity);
         }
         let world = Arc::new(world);
@@ -100,7 +104,7 @@ impl Resources {
         }
         let (store, found) = open_store(data, &world, settings)?;
         let open_edges = Mutex::default();
-        let regional = world.regions.iter().map(|region| (region.id, Regional::in_process()));
+        let regional = world.regions.iter().map(|region| (region.id, RegionCache::in_process()));
         let regional = regional.collect();
         let redis = servers(&world, settings.redis)?;
         let (verifier, wan, limits) = (Arc::new(verifier), settings.wan, settings.limits.clone());
@@ -124,7 +128,7 @@ impl Resources {
         Ok((resources, found))
     }
 
-    /// The services of a core. Their files rest in the folder of its region.
+    /// Returns the services of a core. Their files are stored in the directory of its region.
     pub(super) fn services(&self, core: &NodeId) -> Services {
         let first =
             self.identities.keys().find(|it| (it.region, it.role) == (core.region, core.role));
@@ -132,17 +136,17 @@ impl Resources {
         self.services.of_local_core(dir, first == Some(core))
     }
 
-    /// The sockets of a region's nodes, under the weather of the world.
+    /// Returns the network for a region's nodes, with simulated latency, loss and cut links.
     pub(super) fn net(&self, region: RegionId) -> Arc<dyn Net> {
         Arc::new(ConditionedNet::new(self.conditions.clone(), region.0, self.wan))
     }
 
-    /// What an edge shares with the others of its region. A zone's data rests only in regions of that
-    /// zone.
+    /// Returns the state that the edges of `region` share. A zone's Redis is used only by regions
+    /// in that zone.
     ///
     /// # Errors
-    /// When the address of a server is none.
-    pub(super) fn regional(&self, region: RegionId) -> anyhow::Result<Regional> {
+    /// Fails if a server address is invalid.
+    pub(super) fn regional(&self, region: RegionId) -> anyhow::Result<RegionCache> {
         let here = self.regional.get(&region).cloned().unwrap_or_default();
         let zones: Vec<_> = self.world.zones_of(region).map(|zone| zone.id).collect();
         let servers = self.redis.iter().filter(|(zone, _)| zones.contains(zone));
@@ -151,18 +155,18 @@ impl Resources {
     }
 
     pub(super) fn identity(&self, node: &NodeId) -> Identity {
-        self.identities.get(node).expect("every node of the world has one").clone()
+        self.identities.get(node).expect("every node of the world has an identity").clone()
     }
 
-    /// The public URL of an edge.
+    /// Returns the public URL of an edge.
     pub(super) fn edge_url(&self, node: &NodeId) -> String {
         let scheme = if self.certificates.is_some() { "https" } else { "http" };
         format!("{scheme}://{}", self.ports.edge(node))
     }
 
-    /// The edges that take clients now.
+    /// Returns the edges that currently accept clients.
     pub(super) fn edges_open(&self) -> Vec<(RegionId, String)> {
-        let open = self.open_edges.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = self.open_edges.lock();
         open.iter().map(|(node, url)| (node.region, url.clone())).collect()
     }
 }
@@ -176,7 +180,7 @@ fn servers(
         let zone = world.zone_by_name(name);
         let zone = zone.with_context(|| format!("--redis: the world has no zone {name:?}"))?.id;
         if named.iter().any(|(other, same)| other != name && same == address) {
-            bail!("--redis: {address} is named for two zones; each has a server of its own");
+            bail!("--redis: {address} is used for two zones; each zone needs its own server");
         }
         let (name, servers_of_it) = (name.clone(), vec![address.clone()]);
         let options = RedisOptions { name, servers: servers_of_it, ..RedisOptions::default() };

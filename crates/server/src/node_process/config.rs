@@ -334,9 +334,9 @@ impl EdgeConfig {
     }
 }
 
-/// The file of any node.
+/// The node's role and its configuration.
 #[derive(Clone, Debug)]
-#[allow(clippy::large_enum_variant, reason = "there is one a process")]
+#[allow(clippy::large_enum_variant, reason = "only one value exists per process")]
 pub(crate) enum Role {
     Core(CoreConfig),
     Edge(EdgeConfig),
@@ -359,7 +359,7 @@ impl Role {
         }
     }
 
-    /// Over which its sessions leave.
+    /// Returns the time over which a drain spreads the disconnection of sessions.
     pub(crate) fn spread(&self) -> Duration {
         match self {
             Self::Core(_) | Self::Worker(_) => Duration::ZERO,

@@ -1,5 +1,5 @@
-//! The console of a real node. It shows all nodes of `nodes.toml`, and takes only the orders that
-//! this node can carry out itself.
+//! The console of a deployed node. It shows all nodes in `nodes.toml`, and accepts only the admin
+//! commands that this node can execute itself.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ impl Process {
         })
     }
 
-    /// Records what happens to the node, and tells the consoles that ask.
+    /// Starts recording the node's state and serving reports to other consoles.
     pub(super) fn start_reporting(&self, node: Node) {
         let (tasks, asked, this) = (&self.shared.tasks, self.clone(), self.clone());
         let report = move |cursor| asked.own_report(cursor);
@@ -42,7 +42,8 @@ impl Process {
     fn own_report(&self, cursor: Cursor) -> Report {
         let (node, recorder) = (self.shared.node.get(), &self.shared.recorder);
         if node.is_none() {
-            // Nothing records yet, and the operator wants to know what it waits for.
+            // The recorder task has not started yet. Observe now, so that the operator can see why
+            // the node is waiting.
             let starting = observation::observe(None, (State::Starting, self.readiness()));
             recorder.observe(starting, unix_ms());
         }
@@ -70,7 +71,7 @@ impl Deployment for Process {
         }
     }
 
-    /// Nobody rehearses here.
+    /// A deployment has no simulated faults.
     fn is_cut(&self, _: RegionId, _: RegionId) -> bool {
         false
     }

@@ -1,5 +1,5 @@
-//! What a node's file leads to: the world, where everybody is, who this node is and how it proves
-//! that.
+//! Loads the files that a node's configuration refers to: the world, the node addresses, and the
+//! node's certificate.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
-use mesh::{Admission, Identity, NotASerial};
+use mesh::{Admission, Identity, InvalidSerial};
 use topology::World;
 use topology::{Address, Addresses};
 use wire::{NodeId, NodeRole};
@@ -16,25 +16,25 @@ use wire::{NodeId, NodeRole};
 use super::config::{Common, MeshSection};
 use crate::authority;
 
-/// Read once; what may change later is read again by [`super::reload`].
+/// The node's settings, read at startup. [`super::reload`] rereads the parts that can change.
 pub(crate) struct NodeContext {
     pub(crate) common: Common,
-    /// As it was at the start; it holds until the end.
+    /// The world loaded at startup. Only its tenants can change afterwards.
     pub(crate) world: Arc<World>,
     pub(crate) node: NodeId,
-    /// What people call it.
+    /// The node's display name, such as `eu-west/core/1`.
     pub(crate) name: String,
-    /// What people call its region.
+    /// The name of the node's region.
     pub(crate) region: String,
-    /// Its own entry of `nodes.toml`.
+    /// The node's own entry in `nodes.toml`.
     pub(crate) own: Address,
 }
 
 impl NodeContext {
-    /// Reads the world and finds the node in it.
+    /// Reads the world and looks up this node in it.
     ///
     /// # Errors
-    /// When a file cannot be read or is wrong, or the node is of another kind or has no address.
+    /// Fails if a file is unreadable or invalid, or if the node has another role or no address.
     pub(crate) fn read(common: &Common, role: NodeRole) -> anyhow::Result<Self> {
         let world = Arc::new(read_world(&common.who.world)?);
         let file = common.file.display();
@@ -52,41 +52,44 @@ impl NodeContext {
         let nodes = common.who.nodes.display();
         let own = addresses.of(&node).cloned();
         let own = own.with_context(|| {
-            format!("{nodes} does not say where {name} is: add [[node]] id = \"{name}\" and mesh = \"host:port\"")
+            format!(
+                "{nodes} has no address for {name}: add [[node]] id = \"{name}\" and mesh = \
+             \"host:port\""
+            )
         })?;
         let region = world.region_name(node.region);
         let context = Self { common: common.clone(), world, node, name, region, own };
-        // What the certificate says is found out before anything runs.
+        // Check that the certificate belongs to this node before anything is started.
         context.prove()?;
         Ok(context)
     }
 
-    /// The world as its file says now.
+    /// Rereads the world file.
     ///
     /// # Errors
-    /// When it cannot be read or is wrong.
+    /// Fails if the file is unreadable or invalid.
     pub(crate) fn read_world(&self) -> anyhow::Result<World> {
         read_world(&self.common.who.world)
     }
 
-    /// Where everybody is, as the file says now.
+    /// Reads the current node addresses from `nodes.toml`.
     ///
     /// # Errors
-    /// When it cannot be read or is wrong.
+    /// Fails if the file is unreadable or invalid.
     pub(crate) fn addresses(&self) -> anyhow::Result<Addresses> {
         Ok(Addresses::read(&self.common.who.nodes, &self.world)?)
     }
 
-    /// The node's proof of who it is, as the files say now.
+    /// Reads the node's current certificate, key and CA certificates.
     ///
     /// # Errors
-    /// When a file cannot be read, is none, or others may read the key.
+    /// Fails if a file is unreadable or invalid, or other users can read the key.
     pub(crate) fn identity(&self) -> anyhow::Result<Identity> {
         let MeshSection { ca, cert, key, .. } = &self.common.mesh;
         let pem = |path: &Path, what: &str| {
-            let cure = "make it with `hearth admin ca issue`";
+            let hint = "create it with `hearth admin ca issue`";
             fs::read_to_string(path)
-                .with_context(|| format!("[mesh] {what}: cannot read {} ({cure})", path.display()))
+                .with_context(|| format!("[mesh] {what}: cannot read {} ({hint})", path.display()))
         };
         let (chain, key_pem, ca) = (pem(cert, "cert")?, pem(key, "key")?, pem(ca, "ca")?);
         authority::refuse_exposed(key)?;
@@ -94,10 +97,11 @@ impl NodeContext {
             .with_context(|| format!("[mesh] {}", cert.display()))
     }
 
-    /// Whom the mesh takes: the nodes that this file names, with certificates that are not revoked.
+    /// Returns the mesh's admission policy: only the nodes in `addresses`, and only with
+    /// certificates that are not revoked.
     ///
     /// # Errors
-    /// When the list of revoked certificates cannot be read or is wrong.
+    /// Fails if the revocation list is unreadable or invalid.
     pub(crate) fn admission(&self, addresses: &Addresses) -> anyhow::Result<Admission> {
         let named = addresses.iter().map(|(node, _)| node.clone()).collect();
         let revoked = match &self.common.mesh.revoked {
@@ -113,18 +117,19 @@ impl NodeContext {
         if proven != self.node {
             let (proven, name) = (self.world.name_of(&proven), &self.name);
             bail!(
-                "[mesh] cert: {cert} is that of {proven}, not of {name}: issue one with `hearth admin ca issue --node {name}`"
+                "[mesh] cert: {cert} belongs to {proven}, not to {name}: issue one with \
+                 `hearth admin ca issue --node {name}`"
             );
         }
         Ok(())
     }
 
-    /// Where the world's own files lie.
+    /// Returns the directory against which paths in the world file are resolved.
     pub(crate) fn world_dir(&self) -> &Path {
         self.common.who.world.parent().unwrap_or(Path::new(""))
     }
 
-    /// Where the mesh listens.
+    /// Returns the listen address of the mesh endpoint.
     pub(crate) fn mesh_bind(&self, mesh: &MeshSection) -> SocketAddr {
         mesh.bind.unwrap_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, self.own.mesh.port)))
     }
@@ -132,26 +137,28 @@ impl NodeContext {
 
 pub(crate) fn read_world(path: &Path) -> anyhow::Result<World> {
     let file = path.display();
-    let text = fs::read_to_string(path).with_context(|| format!("cannot read the world {file}"))?;
-    World::parse(&text).map_err(|mistakes| anyhow::anyhow!("{file}: {mistakes}"))
+    let text =
+        fs::read_to_string(path).with_context(|| format!("cannot read the world file {file}"))?;
+    World::parse(&text).map_err(|errors| anyhow::anyhow!("{file}: {errors}"))
 }
 
-/// The serial numbers in a list of revoked certificates.
+/// Reads the serial numbers from a certificate revocation list.
 fn revoked(path: &Path) -> anyhow::Result<BTreeSet<String>> {
     let file = path.display();
     let text =
         fs::read_to_string(path).with_context(|| format!("[mesh] revoked: cannot read {file}"))?;
-    Admission::revoked_in(&text).map_err(|NotASerial { line, text }| {
+    Admission::revoked_in(&text).map_err(|InvalidSerial { line, text }| {
         anyhow::anyhow!(
-            "[mesh] revoked: {file}:{line}: {text:?} is no serial number in hexadecimal, as `openssl x509 -serial` shows it"
+            "[mesh] revoked: {file}:{line}: {text:?} is not a hexadecimal serial number, as \
+             printed by `openssl x509 -serial`"
         )
     })
 }
 
-/// What stands in a file that nobody else may read, without its line end.
+/// Reads a secret from a file and trims surrounding whitespace.
 ///
 /// # Errors
-/// When it cannot be read, is empty, or others may read it.
+/// Fails if the file cannot be read, other users can read it, or the secret is too short.
 pub(crate) fn secret(path: &Path) -> anyhow::Result<String> {
     authority::refuse_exposed(path)?;
     let name = path.display();
@@ -159,7 +166,8 @@ pub(crate) fn secret(path: &Path) -> anyhow::Result<String> {
     let secret = text.trim();
     if secret.len() < SECRET_BYTES_MIN {
         bail!(
-            "{name}: a secret of at least {SECRET_BYTES_MIN} characters must stand in it: openssl rand -hex 32 makes one"
+            "{name}: the secret must have at least {SECRET_BYTES_MIN} characters; generate \
+             one with `openssl rand -hex 32`"
         );
     }
     Ok(secret.to_owned())

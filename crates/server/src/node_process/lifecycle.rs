@@ -1,7 +1,6 @@
-//! Whether a node starts, serves, drains or ends. Operators and signals change it, `/readyz` shows
-//! it.
+//! The lifecycle state of a node. Admin commands and signals change it, and `/readyz` reports it.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 
 pub(crate) use admin::console::State;
 use tokio_util::sync::CancellationToken;
@@ -22,16 +21,16 @@ impl Lifecycle {
         self.lock().0
     }
 
-    /// It has started.
+    /// Marks startup as complete.
     pub(crate) fn begin(&self) {
         self.lock().0 = State::Serving;
     }
 
-    /// It shall drain. The drain that is to be run until this token is cancelled; none when it does
-    /// or did already.
+    /// Enters the draining state. Returns a token that cancels the drain, which the caller must
+    /// run, or `None` if the node is already draining or drained.
     ///
     /// # Errors
-    /// When it does not serve.
+    /// Fails if the node is starting or shutting down.
     pub(crate) fn drain(&self) -> Result<Option<CancellationToken>, String> {
         let mut now = self.lock();
         match now.0 {
@@ -40,12 +39,12 @@ impl Lifecycle {
                 Ok(Some(now.1.clone()))
             }
             State::Draining | State::Drained => Ok(None),
-            State::Starting => Err("the node is still starting; look at /readyz".into()),
-            State::Ending => Err("the node is ending".into()),
+            State::Starting => Err("the node is still starting; see /readyz".into()),
+            State::Ending => Err("the node is shutting down".into()),
         }
     }
 
-    /// The drain of this token is through.
+    /// Marks the drain as complete, unless its token was cancelled.
     pub(crate) fn drained(&self, drain: &CancellationToken) {
         let mut now = self.lock();
         if !drain.is_cancelled() && now.0 == State::Draining {
@@ -53,10 +52,11 @@ impl Lifecycle {
         }
     }
 
-    /// It shall serve again, by `change`. A drain that runs is called off first.
+    /// Cancels any drain, returns to the serving state and calls `change`. Does nothing if the node
+    /// is already serving.
     ///
     /// # Errors
-    /// When it starts or ends.
+    /// Fails if the node is starting or shutting down.
     pub(crate) fn undrain(&self, change: impl FnOnce()) -> Result<(), String> {
         let mut now = self.lock();
         match now.0 {
@@ -67,12 +67,12 @@ impl Lifecycle {
                 change();
                 Ok(())
             }
-            State::Starting => Err("the node is still starting; look at /readyz".into()),
-            State::Ending => Err("the node is ending".into()),
+            State::Starting => Err("the node is still starting; see /readyz".into()),
+            State::Ending => Err("the node is shutting down".into()),
         }
     }
 
-    /// The process ends; nothing changes that any more.
+    /// Enters the shutdown state, which is final.
     pub(crate) fn end(&self) {
         let mut now = self.lock();
         now.1.cancel();
@@ -80,7 +80,7 @@ impl Lifecycle {
     }
 
     fn lock(&self) -> MutexGuard<'_, (State, CancellationToken)> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+        self.now.lock()
     }
 }
 
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_drains_once_and_a_drain_that_was_called_off_ends_nothing() {
+    fn drain_is_idempotent_and_a_cancelled_drain_cannot_complete() {
         let lifecycle = Lifecycle::default();
         assert!(lifecycle.drain().unwrap_err().contains("starting"));
         lifecycle.begin();
@@ -101,14 +101,14 @@ mod tests {
         assert_eq!((undrained, first.is_cancelled()), (1, true));
         let second = lifecycle.drain().unwrap().unwrap();
         lifecycle.drained(&first);
-        assert_eq!(lifecycle.state(), State::Draining, "the first came too late");
+        assert_eq!(lifecycle.state(), State::Draining, "the first drain was cancelled");
         lifecycle.drained(&second);
         assert_eq!(lifecycle.state(), State::Drained);
         assert!(lifecycle.drain().unwrap().is_none());
     }
 
     #[test]
-    fn what_ends_takes_no_more_orders() {
+    fn drain_and_undrain_are_rejected_during_shutdown() {
         let lifecycle = Lifecycle::default();
         lifecycle.begin();
         lifecycle.end();

@@ -1,4 +1,4 @@
-//! What operators ask of a node while it runs.
+//! Executes admin commands on a running node.
 
 use std::time::Duration;
 
@@ -33,13 +33,13 @@ impl Operator for Process {
         self.shared.lifecycle.undrain(|| {
             if let Ok(node) = self.node() {
                 node.undrain();
-                tracing::info!("takes work again");
+                tracing::info!("stopped draining");
             }
         })
     }
 
     fn reload(&self) -> ReloadOutcome {
-        self.read_again()
+        self.reload_all()
     }
 }
 
@@ -51,13 +51,14 @@ impl CommandHandler for Process {
 }
 
 impl Process {
-    /// The node, if the order is for it.
+    /// Returns the running node. Fails if the command is a drain or undrain of another target.
     pub(super) fn addressed(&self, command: &AdminCommand) -> anyhow::Result<&Node> {
         let context = &self.shared.context;
         if let AdminCommand::Drain(target) | AdminCommand::Undrain(target) = command {
             ensure!(
                 *target == Target::Node(context.node.clone()),
-                "this is {}, and a node drains only itself: open the console of each node",
+                "this is {}, and a node drains only itself: use the console of the node to \
+                 drain",
                 context.name
             );
         }
@@ -72,7 +73,7 @@ impl Process {
                 while lifecycle.state() == State::Draining {
                     tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
                 }
-                ensure!(lifecycle.state().is_leaving(), "the drain was called off");
+                ensure!(lifecycle.state().is_leaving(), "the drain was cancelled");
             }
             AdminCommand::Undrain(_) => self.undrain().map_err(|why| anyhow!(why))?,
             AdminCommand::Failover { .. }
@@ -85,7 +86,7 @@ impl Process {
             | AdminCommand::Restore(_)
             | AdminCommand::Cut(..)
             | AdminCommand::Heal(..) => {
-                bail!("only `hearth up` rehearses failures")
+                bail!("only `hearth up` can simulate failures")
             }
         }
         Ok(json!({ "state": lifecycle.state() }))

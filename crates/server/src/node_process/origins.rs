@@ -1,4 +1,4 @@
-//! Origins of web pages: which of them may use an edge.
+//! The web origins that are allowed to use an edge (CORS).
 
 use std::str::FromStr;
 
@@ -9,9 +9,10 @@ use url::Url;
 /// An origin in `edge.toml`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Any page: `*`.
+    /// Any origin: `*`.
     Any,
-    /// As a browser says it: `https://host`, with a port unless it is the scheme's own.
+    /// An origin as browsers serialize it: `https://host`, with a port unless it is the scheme's
+    /// default.
     Page(String),
 }
 
@@ -22,12 +23,13 @@ impl FromStr for Origin {
         if text == "*" {
             return Ok(Self::Any);
         }
-        // A URL may say much that its origin drops. Only the scheme's own port may stand here.
+        // Reject URL parts that the origin would silently drop, such as a path. Only an explicit
+        // default port is allowed.
         let text = text.to_ascii_lowercase();
         origin_of(&text)
             .filter(|page| matches!(text.strip_prefix(page), Some("" | ":80" | ":443")))
             .map(Self::Page)
-            .ok_or("not of the form https://host or https://host:port, nor \"*\"")
+            .ok_or("expected https://host, https://host:port or \"*\"")
     }
 }
 
@@ -46,13 +48,14 @@ impl Origin {
     }
 }
 
-/// Whether pages of an origin may use an edge: those of the config, and those that edges serve.
+/// Returns whether `origin` may use an edge: it is either configured in `more` or the origin of an
+/// edge's URL.
 pub(super) fn allows(more: &[Origin], addresses: &Addresses, origin: &str) -> bool {
     more.iter().any(|allowed| allowed.is(origin))
         || addresses.edges().any(|(_, _, url)| origin_of(url).is_some_and(|own| own == origin))
 }
 
-/// The origin of the pages at a URL.
+/// Returns the origin of an HTTP or HTTPS URL.
 fn origin_of(url: &str) -> Option<String> {
     let url = Url::parse(url).ok()?;
     matches!(url.scheme(), "http" | "https").then(|| url.origin().ascii_serialization())
@@ -63,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_origin_is_what_a_browser_says() {
+    fn origins_are_normalized_as_browsers_send_them() {
         for (text, origin) in [
             ("https://Chat.example.org", Some("https://chat.example.org")),
             ("https://chat.example.org:443", Some("https://chat.example.org")),

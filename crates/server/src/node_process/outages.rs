@@ -1,15 +1,17 @@
-//! What this node has lost sight of: a region of the mesh, a datacenter of the store, the store's
-//! redundancy.
+//! Detects outages from this node's point of view: a lost region, a lost store datacenter, or lost
+//! store redundancy.
 //!
-//! Each is a line at WARN when it is lost, and another when it is back, so that a log of warnings
-//! shows both ends. Its gauge exists from the start and is 1 while it is there.
+//! Both the start and the end of an outage are logged at WARN, so that a log of warnings shows
+//! both. Each monitored resource has a gauge from startup, which is 1 while the resource is
+//! available.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ::store::scylla::Scylla;
 use metrics::Gauge;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -19,14 +21,14 @@ use wire::{Durability, RegionId, ZoneId};
 
 use crate::assembly::Node;
 
-/// How often it looks.
+/// Interval between checks.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// What is gone for so long is lost. A connection that is made again takes less.
+/// A resource that is unreachable for this long counts as lost. A reconnect takes less time.
 const LOST_AFTER: Duration = Duration::from_secs(3);
-/// What has not been there since this node's start has so long to appear.
+/// Time allowed after startup for a resource to become reachable for the first time.
 const START_GRACE: Duration = Duration::from_secs(30);
 
-/// What is lost now, as remarks.
+/// The current outages, as warnings for `/readyz`.
 #[derive(Default)]
 pub(super) struct Outages(Mutex<BTreeSet<String>>);
 
@@ -36,16 +38,16 @@ impl Outages {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
-/// One thing that can be lost.
+/// The outage state of one monitored resource.
 struct Monitored {
     gauge: Gauge,
     remark: String,
     is_lost: bool,
-    /// Or since when it is looked for.
+    /// The time when the resource was last available, or else when monitoring started.
     seen_at: Instant,
     timeout: Duration,
 }
@@ -82,7 +84,7 @@ impl Monitored {
     }
 }
 
-/// Looks for a living node in every region that `nodes.toml` names.
+/// Monitors whether every region in `nodes.toml` has a live node.
 pub(super) async fn watch_regions(
     node: Node,
     world: Arc<World>,
@@ -97,25 +99,27 @@ pub(super) async fn watch_regions(
         let living: BTreeSet<_> = membership.borrow().nodes.keys().map(|id| id.region).collect();
         for id in named {
             let name = world.region_name(id);
-            let sight = regions.entry(id).or_insert_with(|| {
+            let monitor = regions.entry(id).or_insert_with(|| {
                 let gauge = metrics::gauge!("hearth_region_reachable", "region" => name.clone());
                 Monitored::new(gauge, format!("mesh: region {name} is lost"), now)
             });
-            match sight.look(id == node.id.region || living.contains(&id), &outages, now) {
+            match monitor.look(id == node.id.region || living.contains(&id), &outages, now) {
                 Some(Change::Lost) => tracing::warn!(
                     region = name,
-                    "region lost: none of its nodes answers. Its multi-region conversations go on in the next region, its single-region ones wait for it or for `hearth region failover`"
+                    "region lost: none of its nodes responds. Its multi-region \
+                     conversations continue in the next region; its single-region \
+                     conversations wait for it to return or for `hearth region failover`"
                 ),
                 Some(Change::Back) => tracing::warn!(region = name, "region is back"),
                 None => {}
             }
         }
     };
-    again_and_again(look, stop).await;
+    poll_until_stopped(look, stop).await;
 }
 
-/// Looks for a server that answers in every datacenter that the configuration names, and for what
-/// the next failure would stop.
+/// Monitors whether every configured datacenter has a reachable server, and whether the store can
+/// tolerate another failure.
 pub(super) async fn watch_store(
     store: Scylla,
     world: Arc<World>,
@@ -128,16 +132,18 @@ pub(super) async fn watch_store(
     let look = |now| {
         let there = store.datacenters();
         for name in &named {
-            let sight = datacenters.entry(name.clone()).or_insert_with(|| {
+            let monitor = datacenters.entry(name.clone()).or_insert_with(|| {
                 let gauge =
                     metrics::gauge!("hearth_store_datacenter_reachable", "datacenter" => name.clone());
                 Monitored::new(gauge, format!("store: datacenter {name} is lost"), now)
             });
             let answers = there.get(name).is_some_and(|servers| servers.up > 0);
-            match sight.look(answers, &outages, now) {
+            match monitor.look(answers, &outages, now) {
                 Some(Change::Lost) => tracing::warn!(
                     datacenter = name,
-                    "datacenter of the store lost: none of its servers answers. Single-region conversations of its region wait; all others go on while a quorum answers"
+                    "datacenter of the store lost: none of its servers responds. \
+                     Single-region conversations of its region wait; all others continue \
+                     while a quorum is available"
                 ),
                 Some(Change::Back) => {
                     tracing::warn!(datacenter = name, "datacenter of the store is back");
@@ -147,7 +153,7 @@ pub(super) async fn watch_store(
         }
         for (zone, durability, is_kept) in store.redundancy(&there) {
             let name = world.zone(zone).map(|zone| zone.name.to_string()).unwrap_or_default();
-            let sight = redundancy.entry((zone, durability)).or_insert_with(|| {
+            let monitor = redundancy.entry((zone, durability)).or_insert_with(|| {
                 let gauge = metrics::gauge!(
                     "hearth_store_redundant", "zone" => name.clone(), "durability" => durability.to_string()
                 );
@@ -157,11 +163,12 @@ pub(super) async fn watch_store(
                     now,
                 )
             });
-            match sight.look(is_kept, &outages, now) {
+            match monitor.look(is_kept, &outages, now) {
                 Some(Change::Lost) => tracing::warn!(
                     zone = name,
                     %durability,
-                    "redundancy lost: the next failure of the store stops acknowledgements. Until then they go on"
+                    "redundancy lost: writes are still acknowledged, but another store \
+                     failure will stop them"
                 ),
                 Some(Change::Back) => {
                     tracing::warn!(zone = name, %durability, "redundancy is back");
@@ -170,10 +177,10 @@ pub(super) async fn watch_store(
             }
         }
     };
-    again_and_again(look, stop).await;
+    poll_until_stopped(look, stop).await;
 }
 
-async fn again_and_again(mut look: impl FnMut(Instant), stop: CancellationToken) {
+async fn poll_until_stopped(mut look: impl FnMut(Instant), stop: CancellationToken) {
     let mut tick = tokio::time::interval(INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -189,12 +196,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_blink_is_no_loss_and_each_loss_is_told_once_at_both_ends() {
+    fn brief_interruptions_are_ignored_and_each_outage_and_recovery_is_reported_once() {
         let (outages, mut now) = (Outages::default(), Instant::now());
-        let mut sight = Monitored::new(Gauge::noop(), "it is lost".to_owned(), now);
+        let mut monitor = Monitored::new(Gauge::noop(), "it is lost".to_owned(), now);
         let mut look = |is_there, seconds| {
             now += Duration::from_secs(seconds);
-            sight.look(is_there, &outages, now)
+            monitor.look(is_there, &outages, now)
         };
         assert_eq!(look(false, 29), None, "it may still be starting");
         assert_eq!(look(true, 0), None);

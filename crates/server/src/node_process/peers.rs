@@ -1,5 +1,5 @@
-//! Where the other nodes are: looks the names of `nodes.toml` up, again and again, because the
-//! address behind a name changes with its machine. The mesh learns every change.
+//! Resolves the host names in `nodes.toml` and passes every change to the mesh. Lookups repeat
+//! periodically, because a name gets a new address when its machine is replaced.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -16,18 +16,19 @@ use tokio_util::sync::CancellationToken;
 use topology::{Addresses, HostPort};
 use wire::NodeId;
 
-/// An address is at most this old.
+/// Interval between lookups of each name.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
-/// Lookups at once.
+/// Maximum number of concurrent lookups.
 const LOOKUPS_MAX: usize = 16;
-/// Some platforms publish a node's own name only when its process runs.
+/// Timeout for resolving this node's own name. Some platforms publish the name only after the
+/// process has started.
 const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(15);
 const OWN_NAME_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 
-/// What the others dial: the own entry, as an address of the family that `bind` has.
+/// Resolves the address that this node advertises to its peers, in the address family of `bind`.
 ///
 /// # Errors
-/// When the name has no such address.
+/// Fails if the name does not resolve to such an address in time.
 pub(crate) async fn own(
     net: &dyn Net,
     own: &HostPort,
@@ -37,12 +38,13 @@ pub(crate) async fn own(
     let look_up = || look_up(net, own, bind);
     retry::within(OWN_NAME_TIMEOUT, backoff, |_| true, look_up).await.map_err(|why| {
         anyhow!(
-            "this node's own address {own} in nodes.toml: {why}; write an address that the other nodes can reach"
+            "cannot resolve this node's address {own} in nodes.toml: {why}; use an address \
+             that the other nodes can reach"
         )
     })
 }
 
-/// Keeps the mesh told, until it stops.
+/// Keeps the mesh's peer addresses up to date until `stop` is cancelled.
 pub(crate) async fn follow(
     mesh: Mesh,
     net: Arc<dyn Net>,
@@ -50,7 +52,7 @@ pub(crate) async fn follow(
     mut addresses: watch::Receiver<Arc<Addresses>>,
     stop: CancellationToken,
 ) {
-    let mut told: HashMap<NodeId, Result<SocketAddr, String>> = HashMap::new();
+    let mut last_resolved: HashMap<NodeId, Result<SocketAddr, String>> = HashMap::new();
     loop {
         let now = addresses.borrow_and_update().clone();
         let others = now.iter().filter(|(node, _)| *node != mesh.node());
@@ -62,16 +64,16 @@ pub(crate) async fn follow(
         });
         let mut lookups = stream::iter(lookups).buffer_unordered(LOOKUPS_MAX);
         while let Some((node, found)) = lookups.next().await {
-            if told.get(&node) == Some(&found) {
+            if last_resolved.get(&node) == Some(&found) {
                 continue;
             }
             match &found {
                 Ok(addr) => mesh.add_peer(&node, *addr),
                 Err(error) => {
-                    tracing::warn!(peer = %node, %error, "cannot look a peer up, retrying")
+                    tracing::warn!(peer = %node, %error, "cannot resolve a peer's address, retrying")
                 }
             }
-            told.insert(node, found);
+            last_resolved.insert(node, found);
         }
         tokio::select! {
             () = stop.cancelled() => return,
@@ -85,7 +87,7 @@ async fn look_up(net: &dyn Net, wanted: &HostPort, bind: SocketAddr) -> Result<S
     let found = net.lookup(&wanted.host, wanted.port).await.map_err(|error| error.to_string())?;
     let family = found.into_iter().find(|addr| addr.is_ipv4() == bind.is_ipv4());
     let needed = if bind.is_ipv4() { "IPv4" } else { "IPv6" };
-    family.ok_or_else(|| format!("it has no {needed} address, as [mesh] bind has"))
+    family.ok_or_else(|| format!("the host has no {needed} address, which [mesh] bind requires"))
 }
 
 #[cfg(test)]
@@ -95,7 +97,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_own_address_is_of_the_family_that_the_node_listens_on() {
+    async fn the_advertised_address_has_the_family_of_the_bind_address() {
         let (four, six) = ("0.0.0.0:1".parse().unwrap(), "[::]:1".parse().unwrap());
         let host: HostPort = "127.0.0.1:7400".parse().unwrap();
         assert_eq!(own(&OsNet, &host, four).await.unwrap().to_string(), "127.0.0.1:7400");

@@ -1,4 +1,4 @@
-//! The proxies that an edge believes, as `edge.toml` names them.
+//! The trusted proxies of an edge, as configured in `edge.toml`.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::config::EdgeSection;
 
-/// An address, or a network of them.
+/// An IP address or a network in CIDR notation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Network(IpNet);
 
@@ -19,7 +19,10 @@ impl FromStr for Network {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let network = text.parse::<IpNet>().ok().map(|network| network.trunc());
         let alone = || text.parse::<IpAddr>().ok().map(IpNet::from);
-        network.or_else(alone).map(Self).ok_or("not of the form 10.0.0.0/8, 10.0.0.1 or fd00::/8")
+        network
+            .or_else(alone)
+            .map(Self)
+            .ok_or("expected an address or network, such as 10.0.0.1, 10.0.0.0/8 or fd00::/8")
     }
 }
 
@@ -29,7 +32,7 @@ impl<'de> Deserialize<'de> for Network {
     }
 }
 
-/// How proxies tell for whom they speak.
+/// The way in which proxies report the client's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum ProxyProtocol {

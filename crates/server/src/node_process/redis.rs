@@ -1,25 +1,27 @@
-//! The servers that keep the soft state of an edge's region, as `[redis]` names them.
+//! The Redis servers that hold the soft state of an edge's region, as configured in `[redis]`.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
-use region_cache::{RedisOptions, RedisTls, Regional};
+use region_cache::{RedisOptions, RedisTls, RegionCache};
 use topology::World;
 use wire::{RegionId, ZoneId};
 
 use super::config::RedisSection;
 use crate::authority;
 
+/// Builds the region's shared state from the `[redis]` section.
+///
 /// # Errors
-/// When a zone's data would rest in another zone's server or outside its regions, a file cannot be
-/// read, or others may read a secret.
+/// Fails if two zones share a server, a zone does not include this region, a file cannot be read,
+/// or other users can read a secret.
 pub(super) fn regional(
     config: &RedisSection,
     world: &World,
     region: RegionId,
-) -> anyhow::Result<Regional> {
+) -> anyhow::Result<RegionCache> {
     let options = options(config).context("[redis]")?;
     let mut servers = BTreeMap::new();
     for (zone, addresses) in &config.zones {
@@ -27,18 +29,20 @@ pub(super) fn regional(
         let of_others = config.zones.iter().filter(|(other, _)| *other != zone);
         let mut of_others = of_others.flat_map(|(_, addresses)| addresses);
         if let Some(address) = of_others.find(|address| addresses.contains(address)) {
-            bail!("[redis] zones: {address} is named for two zones; each has servers of its own");
+            bail!(
+                "[redis] zones: {address} is used for two zones; each zone needs its own servers"
+            );
         }
         let (name, addresses) = (zone.clone(), addresses.clone());
         servers.insert(id, RedisOptions { name, servers: addresses, ..options.clone() });
     }
-    Regional::in_process().with_redis(region, servers).context("[redis]")
+    RegionCache::in_process().with_redis(region, servers).context("[redis]")
 }
 
-/// The zone, if its data may rest in the region.
+/// Validates one entry of `[redis] zones` and returns the zone's ID.
 ///
 /// # Errors
-/// When it may not, or there is no such zone, or no server is named.
+/// Fails if the zone does not exist, does not include `region`, or has no servers.
 fn own_server(
     world: &World,
     region: RegionId,
@@ -48,7 +52,7 @@ fn own_server(
     let name = world.region_name(region);
     let Some(zone) = world.zone_by_name(zone) else { bail!("the world has no zone {zone:?}") };
     if !zone.regions.contains(&region) {
-        bail!("data of zone {} may not rest in {name}: take it out", zone.name);
+        bail!("data of zone {} may not be stored in {name}: remove this entry", zone.name);
     }
     if addresses.is_empty() {
         bail!("zone {} has no server", zone.name);

@@ -1,8 +1,10 @@
-//! What can change while a node runs: its certificate and the authorities, whom it takes and where
-//! they are, the tenants and the keys of their identity providers, the certificate that clients
-//! see, the password for the store. Everything else of the world holds from start to end, because
-//! nodes that differ in it would disagree about who serves what; a change of it is refused, and the
-//! old stays.
+//! Reloads the settings that can change at runtime: the node's certificate and CAs, the admitted
+//! nodes and their addresses, the tenants and the keys of their identity providers, the certificate
+//! presented to clients, and the store credentials.
+//!
+//! The rest of the world is fixed until a restart, because nodes with different topologies would
+//! disagree about shard ownership. A change to it is rejected, and the previous world stays in
+//! effect.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,8 +19,8 @@ use super::{Process, store_credentials, tls};
 use crate::assembly::Component;
 
 impl Process {
-    /// All of it; what is wrong with one part keeps no other from being taken.
-    pub(super) fn read_again(&self) -> ReloadOutcome {
+    /// Reloads all parts independently, so that an error in one does not block the others.
+    pub(super) fn reload_all(&self) -> ReloadOutcome {
         let mut reloaded = ReloadOutcome::default();
         let mut note = |what: anyhow::Result<Vec<String>>| match what {
             Ok(taken) => reloaded.taken.extend(taken),
@@ -27,13 +29,13 @@ impl Process {
         note(self.renew());
         note(self.renew_edge());
         note(self.renew_store());
-        note(self.take_world());
-        note(self.take_addresses());
+        note(self.reload_world());
+        note(self.reload_addresses());
         for what in &reloaded.taken {
             tracing::info!(what, "reloaded");
         }
         for why in &reloaded.refused {
-            tracing::error!(why, "not reloaded; the old stays");
+            tracing::error!(why, "reload failed, keeping the previous configuration");
         }
         reloaded
     }
@@ -43,8 +45,8 @@ impl Process {
         let cert = &context.common.mesh.cert;
         let identity = context.identity()?;
         self.node()?.mesh.renew(identity).with_context(|| format!("[mesh] {}", cert.display()))?;
-        self.tell_of_mesh();
-        Ok(vec![format!("{}: the next handshakes show this certificate", cert.display())])
+        self.publish_mesh_metrics();
+        Ok(vec![format!("{}: new mesh connections use this certificate", cert.display())])
     }
 
     fn renew_edge(&self) -> anyhow::Result<Vec<String>> {
@@ -56,10 +58,10 @@ impl Process {
             edge.renew(tls);
         }
         let cert = config.edge.tls_cert.as_deref().unwrap_or(Path::new("")).display();
-        Ok(vec![format!("{cert}: the next clients see this certificate")])
+        Ok(vec![format!("{cert}: new client connections use this certificate")])
     }
 
-    /// Waits until the cluster has let it in.
+    /// Reloads the store credentials. Blocks until the cluster has accepted them.
     fn renew_store(&self) -> anyhow::Result<Vec<String>> {
         let (Role::Core(config) | Role::Worker(config)) = &self.shared.role else {
             return Ok(Vec::new());
@@ -70,16 +72,17 @@ impl Process {
             return Ok(Vec::new());
         }
         Handle::current().block_on(store.renew(&access))?;
-        Ok(vec!["[store]: the next connections show this password and certificate".to_owned()])
+        Ok(vec!["[store]: new connections use this password and certificate".to_owned()])
     }
 
-    fn take_world(&self) -> anyhow::Result<Vec<String>> {
+    fn reload_world(&self) -> anyhow::Result<Vec<String>> {
         let context = &self.shared.context;
         let file = context.common.who.world.display();
         let world = context.read_world()?;
         if without_tenants(&world) != without_tenants(&context.world) {
             bail!(
-                "{file}: regions, zones and links hold from the start of a node: restart the nodes, one by one"
+                "{file}: regions, zones and links cannot change while a node is running: \
+                 restart the nodes one at a time"
             );
         }
         let verifier = match &self.shared.trust {
@@ -89,7 +92,7 @@ impl Process {
         context.world.take_tenants(&world).with_context(|| file.to_string())?;
         let node = self.node()?;
         node.mesh.set_world(world.claim());
-        self.tell_of_mesh();
+        self.publish_mesh_metrics();
         let mut taken = vec![format!("{file}: {} tenants", world.tenants.len())];
         if let (Component::Edge(edge), Some(verifier)) = (&node.component, verifier) {
             edge.set_tenant_limits(&world);
@@ -100,25 +103,23 @@ impl Process {
         Ok(taken)
     }
 
-    fn take_addresses(&self) -> anyhow::Result<Vec<String>> {
+    fn reload_addresses(&self) -> anyhow::Result<Vec<String>> {
         let context = &self.shared.context;
         let file = context.common.who.nodes.display();
         let addresses = context.addresses()?;
         if addresses.of(&context.node) != Some(&context.own) {
-            bail!(
-                "{file}: the entry of this node itself has changed: restart it, and it takes the file"
-            );
+            bail!("{file}: this node's own entry has changed: restart it to apply the file");
         }
         let old = self.shared.addresses.borrow().clone();
         let gone = old.iter().filter(|(node, _)| addresses.of(node).is_none());
         let gone = gone.map(|(node, _)| {
             format!(
-                "{file}: {} is no longer named: its link is closed",
+                "{file}: {} is no longer listed: its link is closed",
                 context.world.name_of(node)
             )
         });
         let mut taken: Vec<_> = gone.collect();
-        taken.insert(0, format!("{file}: where {} nodes are", addresses.iter().count()));
+        taken.insert(0, format!("{file}: the addresses of {} nodes", addresses.iter().count()));
         let admission = context.admission(&addresses)?;
         if !admission.revoked.is_empty() {
             taken.push(format!("{} revoked certificates", admission.revoked.len()));
@@ -129,7 +130,7 @@ impl Process {
     }
 }
 
-/// What a running node cannot change.
+/// Returns the part of the world that cannot change at runtime.
 fn without_tenants(world: &World) -> World {
     let mut world = World::clone(world);
     world.tenants.clear();

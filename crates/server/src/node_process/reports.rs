@@ -1,5 +1,6 @@
-//! Reports for consoles, over the mesh: a channel carries one question and its answer. A question is
-//! three numbers, so whoever holds a node's key can read here and order nothing.
+//! Exchanges console reports over the mesh. Each channel carries one request and its response. A
+//! request is only a cursor, so the holder of a node's key can read reports here but cannot run
+//! admin commands.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,12 +15,13 @@ use wire::NodeId;
 use wire::stream::Purpose;
 use wire::version::Feature;
 
-/// A peer gets so many answers in each [`TURN`]; its further channels are closed.
-const ANSWERS_PER_TURN: usize = 16;
-/// Also the longest that one answer may take.
-const TURN: Duration = Duration::from_secs(1);
+/// Maximum number of responses to one peer per [`RATE_WINDOW`]. Its further channels are closed.
+const RESPONSES_PER_WINDOW: usize = 16;
+/// The rate limit window, which is also the timeout for one response.
+const RATE_WINDOW: Duration = Duration::from_secs(1);
 
-/// Asks another node. The mesh proves who answers, and bounds the answer to one frame. Cancel safe.
+/// Requests a report from another node. The mesh authenticates the peer and limits the response to
+/// one frame. Cancel safe.
 pub(super) async fn ask(mesh: &Mesh, peer: &NodeId, cursor: Cursor) -> Result<Report, NoReport> {
     if !mesh.membership().borrow().is_alive(peer) {
         return Err(NoReport::Silent);
@@ -35,21 +37,21 @@ pub(super) async fn ask(mesh: &Mesh, peer: &NodeId, cursor: Cursor) -> Result<Re
     asked.await.ok_or(NoReport::Silent)
 }
 
-/// Answers other nodes for as long as the mesh runs.
+/// Serves reports to other nodes until the mesh stops.
 pub(super) async fn serve<F>(mesh: Mesh, tasks: Tasks, report: F)
 where
     F: Fn(Cursor) -> Report + Clone + Send + 'static,
 {
-    // Only nodes of `nodes.toml` get here.
-    let mut places = HashMap::<NodeId, Arc<Semaphore>>::new();
+    // This map is bounded, because only the nodes in `nodes.toml` can connect.
+    let mut permits = HashMap::<NodeId, Arc<Semaphore>>::new();
     while let Some(channel) = mesh.accept_report().await {
-        let of_peer = places.entry(channel.peer().clone());
-        let of_peer = of_peer.or_insert_with(|| Arc::new(Semaphore::new(ANSWERS_PER_TURN)));
-        let Ok(place) = Arc::clone(of_peer).try_acquire_owned() else { continue };
-        let answering = timeout(TURN, answer(channel, report.clone()));
+        let of_peer = permits.entry(channel.peer().clone());
+        let of_peer = of_peer.or_insert_with(|| Arc::new(Semaphore::new(RESPONSES_PER_WINDOW)));
+        let Ok(permit) = Arc::clone(of_peer).try_acquire_owned() else { continue };
+        let answering = timeout(RATE_WINDOW, answer(channel, report.clone()));
         tasks.spawn_until_stop("report", async move {
-            _ = tokio::join!(answering, sleep(TURN));
-            drop(place);
+            _ = tokio::join!(answering, sleep(RATE_WINDOW));
+            drop(permit);
         });
     }
 }

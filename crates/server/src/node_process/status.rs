@@ -1,4 +1,4 @@
-//! What operators see of a node: `/readyz` and `/status`.
+//! The `/readyz` and `/status` responses of a deployed node.
 
 use admin::Readiness;
 use tasks::clock;
@@ -9,11 +9,12 @@ use super::lifecycle::State;
 use crate::assembly::{Component, Node, panic_trouble};
 use crate::status::Status;
 
-/// A certificate that ends sooner is worth a remark.
+/// `/readyz` warns if the certificate expires in fewer days than this.
 const CERTIFICATE_DAYS_MIN: u64 = 14;
 
 impl Process {
-    /// Whether this node should get work. A missing peer is a remark, not a reason against.
+    /// Returns whether this node should receive work. A missing peer is a warning and does not make
+    /// the node unready.
     pub(super) fn readiness(&self) -> Readiness {
         let shared = &self.shared;
         let mut reasons = Vec::new();
@@ -22,7 +23,7 @@ impl Process {
             State::Starting => reasons.push("the node is starting".to_owned()),
             State::Draining => reasons.push("the node is draining".to_owned()),
             State::Drained => reasons.push(self.drained()),
-            State::Ending => reasons.push("the node is ending".to_owned()),
+            State::Ending => reasons.push("the node is shutting down".to_owned()),
         }
         if shared.context.node.role != NodeRole::Edge {
             reasons.extend(shared.health.troubles());
@@ -39,9 +40,9 @@ impl Process {
         );
         reasons.extend(node.mesh.other_worlds().iter().map(|id| {
             let name = shared.context.world.name_of(id);
-            format!("mesh: {name} runs with another world file than this node")
+            format!("mesh: {name} uses a different world file than this node")
         }));
-        reasons.extend(certificate_ends(node));
+        reasons.extend(expiry_warning(node));
         Readiness { ready, reasons }
     }
 
@@ -49,13 +50,16 @@ impl Process {
         match self.shared.node.get().map_or(0, |node| node.serves().len()) {
             0 => "the node is drained".to_owned(),
             kept => {
-                format!("the node is drained, but for {kept} shards that nobody else can serve now")
+                format!(
+                    "the node is drained, except for {kept} shards that no other core can \
+                 currently serve"
+                )
             }
         }
     }
 
-    /// An edge needs a core. A core needs one of the others, if there are any: a core that sees
-    /// nobody may itself be cut off.
+    /// Returns a reason if the node is isolated. An edge or worker needs a live core. A core needs
+    /// another live core, if any is configured, because otherwise it may itself be partitioned.
     fn isolation(&self, node: &Node) -> Option<String> {
         let membership = node.mesh.membership();
         let living = membership.borrow();
@@ -92,11 +96,14 @@ impl Process {
     }
 }
 
-/// A remark when the node's certificate ends soon.
-fn certificate_ends(node: &Node) -> Option<String> {
+/// Returns a warning if the node's certificate expires soon.
+fn expiry_warning(node: &Node) -> Option<String> {
     let left = node.mesh.certificate_ends_at().saturating_sub(clock::unix_time().as_secs());
     let days = left / (24 * 60 * 60);
     (days < CERTIFICATE_DAYS_MIN).then(|| {
-        format!("mesh: this node's certificate ends in {days} days: `hearth admin ca renew`, then reload")
+        format!(
+            "mesh: this node's certificate expires in {days} days: run `hearth admin ca renew`, \
+         then reload"
+        )
     })
 }

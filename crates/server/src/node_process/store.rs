@@ -1,13 +1,14 @@
-//! A core's store: found, checked, opened; and watched, so that `/readyz` tells the truth about it.
+//! Connects to the store, validates its schema, and monitors its health for `/readyz`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ::store::scylla::schema::{Permanent, SchemaError};
+use ::store::scylla::schema::{SchemaError, SchemaIssue};
 use ::store::scylla::{OpenError, Scylla, ScyllaOptions};
 use ::store::{Store, StoreError};
 use anyhow::{Context as _, anyhow, bail};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use topology::World;
@@ -17,12 +18,12 @@ use super::config::CoreConfig;
 use super::context::NodeContext;
 use super::store_credentials;
 
-/// Between two tries to reach a cluster that does not answer.
-const TRY_AGAIN: Duration = Duration::from_secs(1);
-/// How often it is asked whether it has its quorums.
-const ASK: Duration = Duration::from_secs(2);
+/// Delay between attempts to connect to an unavailable cluster.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between quorum health probes.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What a core knows of its store.
+/// The health of the store, as observed by this node.
 #[derive(Default)]
 pub(crate) struct Health {
     now: Mutex<HealthState>,
@@ -31,16 +32,17 @@ pub(crate) struct Health {
 #[derive(Default)]
 struct HealthState {
     opened: bool,
-    /// What does not work, by what it concerns; empty: everything answers at its quorum.
+    /// The current errors, keyed by the operation or shard kind that fails. Empty if all quorums
+    /// are available.
     failing: BTreeMap<String, String>,
 }
 
 impl Health {
-    /// What keeps a core from serving.
+    /// Returns the store problems that make the node unready.
     pub(crate) fn troubles(&self) -> Vec<String> {
         let now = self.lock();
         let opening =
-            (!now.opened && now.failing.is_empty()).then(|| "store: not asked yet".to_owned());
+            (!now.opened && now.failing.is_empty()).then(|| "store: not connected yet".to_owned());
         let failing = now.failing.iter().map(|(what, why)| format!("store: {what}: {why}"));
         opening.into_iter().chain(failing).collect()
     }
@@ -50,12 +52,12 @@ impl Health {
         match state {
             Ok(()) => {
                 if now.failing.remove(what).is_some() {
-                    tracing::info!(what, "the store answers again");
+                    tracing::info!(what, "the store is available again");
                 }
             }
             Err(why) => {
                 if now.failing.insert(what.to_owned(), why.clone()).is_none() {
-                    tracing::warn!(what, why, "the store does not answer");
+                    tracing::warn!(what, why, "the store is unavailable");
                 }
             }
         }
@@ -66,15 +68,15 @@ impl Health {
     }
 
     fn lock(&self) -> MutexGuard<'_, HealthState> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+        self.now.lock()
     }
 }
 
-/// What the cluster is told, from a core's file and its world.
+/// Builds the store's connection options from a core's configuration and the world.
 ///
 /// # Errors
-/// When regions and datacenters do not fit together, or a file with a password or a certificate
-/// cannot be read.
+/// Fails if the datacenters do not match the regions, or a password or certificate file cannot be
+/// read.
 pub(crate) fn options(
     config: &CoreConfig,
     world: &World,
@@ -85,18 +87,20 @@ pub(crate) fn options(
     for (name, datacenter) in &store.datacenters {
         let Some(region) = world.region_by_name(name) else {
             bail!(
-                "{file}: [store] datacenters: the world has no region {name:?}: take it out, or write it as the world does"
+                "{file}: [store] datacenters: the world has no region {name:?}: remove it, \
+                 or use the name from the world file"
             );
         };
         datacenters.push((region.id, datacenter.clone()));
     }
     let zoned = world.zones.iter().flat_map(|zone| &zone.regions);
-    if let Some(lacking) =
+    if let Some(missing_region) =
         zoned.chain([&region]).find(|id| !datacenters.iter().any(|(known, _)| known == *id))
     {
-        let name = world.region_name(*lacking);
+        let name = world.region_name(*missing_region);
         bail!(
-            "{file}: [store] datacenters lacks region {name}: add {name} = \"what the cluster calls its datacenter\""
+            "{file}: [store] datacenters is missing region {name}: add {name} = \
+             \"<datacenter name>\""
         );
     }
     let zones = world.zones.iter().map(|zone| (zone.id, zone.regions.clone())).collect();
@@ -112,11 +116,11 @@ pub(crate) fn options(
     })
 }
 
-/// Connects, checks and opens. A cluster that does not answer is given the time of the config to
-/// come up.
+/// Connects to the store, validates it and opens it. Retries for up to `wait_seconds` while the
+/// cluster is unavailable.
 ///
 /// # Errors
-/// When it does not in time, or is not as it must be.
+/// Fails if the cluster does not become available in time, or is misconfigured.
 pub(crate) async fn open(
     config: &CoreConfig,
     context: &NodeContext,
@@ -136,22 +140,23 @@ pub(crate) async fn open(
                     (config.common.file.display(), config.store.contact_points.join(", "));
                 let waited = config.store.wait_seconds;
                 return Err(error.context(format!(
-                    "{file}: [store] contact_points {points}: nothing that helps within {waited} s; see that the cluster runs"
+                    "{file}: [store] contact_points {points}: the store is still \
+                     unavailable after {waited} s; check that the cluster is running"
                 )));
             }
             Err(OpenFailure::Unavailable(error)) => {
                 health.set("connecting", Err(format!("{error:#}")));
-                tokio::time::sleep(TRY_AGAIN).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
         }
     }
 }
 
-/// Why it is not open.
+/// An error opening the store.
 enum OpenFailure {
-    /// Trying again does not help.
+    /// A retry cannot succeed.
     Permanent(anyhow::Error),
-    /// It may come.
+    /// A retry may succeed.
     Unavailable(anyhow::Error),
 }
 
@@ -171,7 +176,7 @@ async fn try_to_open(
         })?;
         if !wrong.is_empty() {
             return Err(OpenFailure::Permanent(anyhow!(
-                "the store is not as it must be: {}",
+                "the store check failed: {}",
                 list(&wrong, &file.to_string())
             )));
         }
@@ -198,10 +203,10 @@ async fn connect(options: &ScyllaOptions, config: &CoreConfig) -> Result<Scylla,
     })
 }
 
-/// Once, for a command.
+/// Connects without retrying, for command-line tools.
 ///
 /// # Errors
-/// When no server answers, or the options do not fit together.
+/// Fails if no server responds, or the options are inconsistent.
 pub(crate) async fn connect_once(
     options: &ScyllaOptions,
     config: &CoreConfig,
@@ -215,25 +220,29 @@ pub(crate) async fn connect_once(
     })
 }
 
-/// All that is wrong, each with its cure, as one line.
-fn list(wrong: &[Permanent], file: &str) -> String {
-    // Most of what a new cluster lacks has the same cure.
-    let missing = wrong.iter().filter(|wrong| wrong.cure == "apply the schema").count();
+/// Formats all schema issues and their fixes as one line.
+fn list(wrong: &[SchemaIssue], file: &str) -> String {
+    // Most issues of a new cluster have the same fix, so they are summarized as a count.
+    let missing = wrong.iter().filter(|wrong| wrong.hint == "apply the schema").count();
     let mut all: Vec<_> = wrong
         .iter()
-        .filter(|wrong| wrong.cure != "apply the schema")
-        .map(|wrong| format!("{}: {}", wrong.what, wrong.cure))
+        .filter(|wrong| wrong.hint != "apply the schema")
+        .map(|wrong| format!("{}: {}", wrong.what, wrong.hint))
         .collect();
     if missing > 0 {
         all.insert(
             0,
-            format!("{missing} keyspaces or tables are not there: hearth admin schema apply --config {file}"),
+            format!(
+                "{missing} keyspaces or tables are missing: run hearth admin schema apply \
+             --config {file}"
+            ),
         );
     }
     all.join("; also ")
 }
 
-/// A shard of each kind that a region is home to, by what people call the kind.
+/// Returns one shard for each combination of zone and durability class homed in `region`, keyed by
+/// a display name.
 pub(crate) fn kinds(world: &World, region: RegionId) -> BTreeMap<String, ShardId> {
     let mut kinds = BTreeMap::new();
     for shard in world.shards_homed_in(region) {
@@ -243,15 +252,16 @@ pub(crate) fn kinds(world: &World, region: RegionId) -> BTreeMap<String, ShardId
     kinds
 }
 
-/// Asks the store, now and again, for the fence of a shard of each kind, and writes it: at the
-/// quorum that acknowledging takes. A server whose disk is full may still answer reads.
+/// Probes the store periodically by reading and writing the fence of one shard of each kind, at the
+/// quorum needed for acknowledgements. The write is necessary because a server with a full disk may
+/// still serve reads.
 pub(crate) async fn watch(
     store: Arc<dyn Store>,
     kinds: BTreeMap<String, ShardId>,
     health: Arc<Health>,
     stop: CancellationToken,
 ) {
-    let mut tick = tokio::time::interval(ASK);
+    let mut tick = tokio::time::interval(PROBE_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -265,7 +275,7 @@ pub(crate) async fn watch(
             metrics::histogram!("hearth_store_quorum_read_seconds", "kind" => kind.clone())
                 .record(seconds);
             let answer = match answer {
-                // The highest epoch stays: this one changes nothing.
+                // The highest epoch wins, so writing epoch 0 changes nothing.
                 Ok(_) => store.write_fence(*shard, Epoch(0)).await,
                 Err(error) => Err(error),
             };

@@ -1,4 +1,5 @@
-//! By what a core and its store prove to each other who they are: the files that `[store]` names.
+//! Reads the password and TLS files in `[store]`, with which a node and its store authenticate each
+//! other.
 
 use std::fs;
 use std::path::Path;
@@ -9,10 +10,10 @@ use anyhow::{Context as _, bail};
 use super::config::StoreSection;
 use crate::authority;
 
-/// What the files hold now.
+/// Reads the current credentials.
 ///
 /// # Errors
-/// When one cannot be read, or others may read a secret.
+/// Fails if a file cannot be read, or other users can read a secret.
 pub(super) fn read(store: &StoreSection) -> anyhow::Result<Access> {
     let login = match (&store.user, &store.password_file) {
         (Some(user), Some(file)) => {
@@ -38,7 +39,7 @@ pub(super) fn read(store: &StoreSection) -> anyhow::Result<Access> {
 fn secret(path: &Path, what: &str) -> anyhow::Result<String> {
     let secret = text(path, what)?;
     authority::refuse_exposed(path).with_context(|| format!("[store] {what}"))?;
-    // As an editor or `echo` ends a file.
+    // Editors and `echo` add a trailing newline.
     let secret = secret.trim_end_matches(['\r', '\n']);
     if secret.is_empty() {
         bail!("[store] {what}: {} is empty", path.display());

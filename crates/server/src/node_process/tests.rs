@@ -11,13 +11,13 @@ use serde_json::Value;
 use super::lifecycle::State;
 use super::*;
 
-/// Ends a hang; nothing here asserts a time.
+/// Guards against hangs. These tests make no assertions about timing.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const CORE: &str = "[[node]]\nid = \"eu-west/core/1\"\nmesh = \"127.0.0.1:1\"\n";
 const EDGE: &str =
     "[[node]]\nid = \"eu-west/edge/1\"\nmesh = \"127.0.0.1:7400\"\nurl = \"http://edge\"\n";
 
-/// The folder of an edge on ports of its own.
+/// The configuration directory of an edge that listens on ephemeral ports.
 struct Folder {
     dir: tempfile::TempDir,
     ca: MeshCa,
@@ -62,7 +62,7 @@ impl Folder {
     }
 }
 
-/// With these fields in its tenant.
+/// Returns a world file with these extra keys in its tenant.
 fn world(tenant: &str) -> String {
     let text = topology::world::SHIPPED.iter().find(|(name, _)| *name == "one-region").unwrap().1;
     format!("{text}\n{tenant}\n")
@@ -78,7 +78,7 @@ async fn until(process: &Process, state: State) {
 }
 
 #[tokio::test]
-async fn a_node_says_what_keeps_it_from_work() {
+async fn a_node_reports_why_it_is_not_ready() {
     let folder = Folder::new();
     let process = folder.process().unwrap();
     assert_eq!(process.readiness().reasons, ["the node is starting"]);
@@ -99,8 +99,8 @@ async fn a_node_says_what_keeps_it_from_work() {
     );
     assert!(status.get("shards").is_none());
     process.end().await;
-    assert!(process.readiness().reasons.contains(&"the node is ending".to_owned()));
-    assert!(process.undrain().unwrap_err().contains("ending"));
+    assert!(process.readiness().reasons.contains(&"the node is shutting down".to_owned()));
+    assert!(process.undrain().unwrap_err().contains("shutting down"));
 }
 
 #[tokio::test]
@@ -123,7 +123,7 @@ async fn a_node_with_a_task_that_has_panicked_is_not_ready_and_names_the_task() 
 }
 
 #[tokio::test]
-async fn a_drain_is_told_and_can_be_called_off() {
+async fn a_drain_is_reported_and_can_be_cancelled() {
     let folder = Folder::new();
     let process = folder.started().await;
     process.drain().unwrap();
@@ -140,7 +140,7 @@ async fn a_drain_is_told_and_can_be_called_off() {
 }
 
 #[tokio::test]
-async fn a_reload_takes_what_may_change_and_refuses_the_rest_with_the_reason() {
+async fn a_reload_applies_allowed_changes_and_rejects_others_with_a_reason() {
     let folder = Folder::new();
     let process = folder.started().await;
     let reload = || process.reload();
@@ -150,7 +150,7 @@ async fn a_reload_takes_what_may_change_and_refuses_the_rest_with_the_reason() {
     folder.write("nodes.toml", EDGE);
     let taken = reload();
     assert!(
-        taken.taken.iter().any(|what| what.contains("eu-west/core/1 is no longer named")),
+        taken.taken.iter().any(|what| what.contains("eu-west/core/1 is no longer listed")),
         "{taken:?}"
     );
     assert_eq!(process.readiness().reasons, ["mesh: no core is up"]);
@@ -162,7 +162,7 @@ async fn a_reload_takes_what_may_change_and_refuses_the_rest_with_the_reason() {
     assert!(taken.is_empty(), "{taken:?}");
     for (why, wanted) in refused.iter().zip([
         "not of r1/edge/1",
-        "hold from the start of a node",
+        "cannot change while a node is running",
         "has changed: restart it",
     ]) {
         assert!(why.contains(wanted) && !why.contains('\n'), "{why}");
@@ -181,7 +181,7 @@ async fn a_reload_takes_what_may_change_and_refuses_the_rest_with_the_reason() {
 }
 
 #[tokio::test]
-async fn the_certificate_that_clients_see_is_read_at_the_start_and_again_at_a_reload() {
+async fn the_client_facing_certificate_is_read_at_startup_and_on_reload() {
     let folder = Folder::new();
     let edge = fs::read_to_string(folder.path("edge.toml")).unwrap();
     let why = || format!("{:#}", folder.process().err().unwrap());
@@ -208,7 +208,10 @@ async fn the_certificate_that_clients_see_is_read_at_the_start_and_again_at_a_re
     let process = folder.started().await;
     issue();
     let ReloadOutcome { taken, refused } = process.reload();
-    assert!(refused.is_empty() && taken[1].contains("edge.pem: the next clients"), "{taken:?}");
+    assert!(
+        refused.is_empty() && taken[1].contains("edge.pem: new client connections"),
+        "{taken:?}"
+    );
     folder.write("edge.key.pem", "no key");
     let ReloadOutcome { taken, refused } = process.reload();
     assert!(taken.len() == 4 && refused[0].contains("edge.pem: no private key"), "{refused:?}");
@@ -216,7 +219,7 @@ async fn the_certificate_that_clients_see_is_read_at_the_start_and_again_at_a_re
 }
 
 #[tokio::test]
-async fn tenants_come_by_a_reload_and_do_not_move() {
+async fn a_reload_can_add_tenants_but_not_move_them() {
     let folder = Folder::new();
     let process = folder.started().await;
     let (context, node) = (&process.shared.context, process.node().unwrap());
@@ -234,7 +237,7 @@ async fn tenants_come_by_a_reload_and_do_not_move() {
     let ReloadOutcome { taken, refused } = process.reload();
     assert!(refused.is_empty() && taken.iter().any(|what| what.contains("tenants")), "{taken:?}");
     assert_eq!(context.world.tenancy(&new).unwrap().zone, context.world.zones[0].id);
-    assert_ne!(digest(), before, "others are told that the world is another one");
+    assert_ne!(digest(), before, "the node advertises the new world digest");
     assert_eq!(format!("{:016x}", node.mesh.world().digest), digest());
     folder.write(
         "world.toml",
@@ -248,7 +251,7 @@ async fn tenants_come_by_a_reload_and_do_not_move() {
 }
 
 #[tokio::test]
-async fn the_keys_of_identity_providers_are_read_again() {
+async fn a_reload_rereads_identity_provider_keys() {
     let folder = Folder::new();
     let process = folder.started().await;
     let provider = "issuer = \"https://id\"\njwks_file = \"id.json\"";
@@ -269,7 +272,7 @@ async fn the_keys_of_identity_providers_are_read_again() {
 }
 
 #[test]
-fn an_edge_makes_no_key_of_its_own_and_believes_the_development_key_only_when_told_to() {
+fn an_edge_never_creates_keys_and_trusts_the_development_key_only_if_configured() {
     let folder = Folder::new();
     let edge = fs::read_to_string(folder.path("edge.toml")).unwrap();
     let why = || format!("{:#}", folder.process().err().unwrap());

@@ -1,4 +1,4 @@
-//! By what an edge proves its name to clients: the files that `[edge]` names.
+//! Reads the TLS files in `[edge]`, with which an edge authenticates itself to clients.
 
 use std::fs;
 use std::path::Path;
@@ -10,11 +10,11 @@ use super::config::EdgeSection;
 use super::context::NodeContext;
 use crate::authority;
 
-/// What the files hold now; none when clients come without TLS.
+/// Reads the current TLS configuration. Returns `None` if TLS is disabled.
 ///
 /// # Errors
-/// When a file cannot be read, is not what it should be, or others may read a secret; or the edge's
-/// url does not say https.
+/// Fails if a file is unreadable or invalid, other users can read a secret, or the edge's URL is
+/// not HTTPS.
 pub(super) fn read(edge: &EdgeSection, context: &NodeContext) -> anyhow::Result<Option<Tls>> {
     let (Some(cert), Some(key)) = (&edge.tls_cert, &edge.tls_key) else { return Ok(None) };
     let (chain, key_pem) = (text(cert, "tls_cert")?, text(key, "tls_key")?);
@@ -30,9 +30,7 @@ pub(super) fn read(edge: &EdgeSection, context: &NodeContext) -> anyhow::Result<
     let url = context.own.url.as_deref().unwrap_or_default();
     if !url.starts_with("https://") {
         let (name, nodes) = (&context.name, context.common.who.nodes.display());
-        bail!(
-            "[edge] tls_cert: {name} speaks TLS, but its url in {nodes} is {url}: write https://"
-        );
+        bail!("[edge] tls_cert: {name} uses TLS, but its url in {nodes} is {url}: use https://");
     }
     let tls = Tls::from_pem(&chain, &key_pem, tickets.as_deref());
     tls.map(Some).with_context(|| format!("[edge] tls_cert: {}", cert.display()))

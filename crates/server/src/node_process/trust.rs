@@ -1,4 +1,4 @@
-//! The keys by which an edge accepts tokens.
+//! The keys with which an edge verifies tokens.
 
 use std::path::Path;
 
@@ -9,18 +9,19 @@ use super::config::AuthSection;
 use super::context::NodeContext;
 use crate::assembly;
 
-/// Loaded once at the start; the keys of identity providers are read again at every reload.
+/// The mesh's own token keys, loaded once at startup. Identity provider keys are read again on
+/// every reload.
 pub(crate) struct TrustAnchors {
     stream: StreamKey,
     dev: Option<PublicKey>,
 }
 
 impl TrustAnchors {
-    /// Loads them; makes none.
+    /// Loads the keys. Never creates them.
     ///
     /// # Errors
-    /// When a key is not there, is none, or others may read it; or the providers' keys cannot be
-    /// read.
+    /// Fails if a key is missing, invalid or readable by other users, or if the identity providers'
+    /// keys cannot be read.
     pub(crate) fn load(auth: &AuthSection, context: &NodeContext) -> anyhow::Result<Self> {
         let stream = StreamKey::load(&auth.keys).map_err(|error| missing(error, &auth.keys, ""))?;
         let dev = if auth.dev_tokens {
@@ -35,10 +36,10 @@ impl TrustAnchors {
         Ok(trust)
     }
 
-    /// With the identity providers of this world, and their keys as they are now.
+    /// Builds a verifier from these keys and the current keys of the identity providers in `world`.
     ///
     /// # Errors
-    /// When their keys cannot be read.
+    /// Fails if the identity providers' keys cannot be read.
     pub(crate) fn verifier(
         &self,
         world: &World,
@@ -50,8 +51,9 @@ impl TrustAnchors {
 
 fn missing(error: KeyError, keys: &Path, flag: &str) -> anyhow::Error {
     let keys = keys.display();
-    let cure = format!(
-        "[auth] keys: all edges share one key; `hearth admin keys init --dir {keys}{flag}` makes it"
+    let hint = format!(
+        "[auth] keys: all edges share one key; create it with `hearth admin keys init --dir \
+         {keys}{flag}`"
     );
-    anyhow::Error::from(error).context(cure)
+    anyhow::Error::from(error).context(hint)
 }

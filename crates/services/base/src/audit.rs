@@ -1,13 +1,13 @@
-//! A tenant's audit stream: who did what, and when. Every service may write to it, and moderation
-//! serves it. An entry never holds the text of a message, a secret or a URL.
+//! A tenant's audit log, which records who did what and when. Every service may write to it, and
+//! the moderation service serves it. An entry never contains message text, a secret or a URL.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use wire::command::{Actor, Refusal};
 use wire::{TenantId, UserId};
 
+use crate::context::ServiceContext;
 use crate::journal::{EntryId, Journal};
-use crate::site::Site;
 
 const JOURNAL: &str = "audit";
 
@@ -27,24 +27,36 @@ pub struct Entry {
     pub detail: Value,
 }
 
-/// Records what a user has just done.
-pub async fn record(site: &Site, by: &Actor, action: &str, detail: Value) -> Result<(), Refusal> {
+/// Records a user's action with the current time.
+pub async fn record(
+    context: &ServiceContext,
+    by: &Actor,
+    action: &str,
+    detail: Value,
+) -> Result<(), Refusal> {
     let (ts_ms, action) = (tasks::clock::unix_ms(), action.to_owned());
-    append(site, &by.tenant, &Entry { ts_ms, by: Some(by.user.clone()), action, detail }).await
+    append(context, &by.tenant, &Entry { ts_ms, by: Some(by.user.clone()), action, detail }).await
 }
 
-/// Records an entry. An equal entry stands once, so a consumer may repeat it.
-pub async fn append(site: &Site, tenant: &TenantId, entry: &Entry) -> Result<(), Refusal> {
+/// Appends an entry. An identical entry is stored only once, so a consumer may safely repeat the
+/// call.
+pub async fn append(
+    context: &ServiceContext,
+    tenant: &TenantId,
+    entry: &Entry,
+) -> Result<(), Refusal> {
     let name = serde_json::to_string(entry).expect("plain data in memory always serializes");
-    Box::pin(Journal::new(site, tenant, JOURNAL).append(entry.ts_ms, &name, entry)).await.map(drop)
+    Box::pin(Journal::new(context, tenant, JOURNAL).append(entry.ts_ms, &name, entry))
+        .await
+        .map(drop)
 }
 
-/// See [`Journal::page`].
+/// Returns one page of the audit log, newest first. See [`Journal::page`].
 pub async fn page(
-    site: &Site,
+    context: &ServiceContext,
     tenant: &TenantId,
     after: Option<&EntryId>,
     limit: u16,
 ) -> Result<Vec<(EntryId, Entry)>, Refusal> {
-    Journal::new(site, tenant, JOURNAL).page(after, limit).await
+    Journal::new(context, tenant, JOURNAL).page(after, limit).await
 }

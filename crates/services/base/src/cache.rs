@@ -1,18 +1,20 @@
-//! A bounded cache whose entries age. One load of a key runs at a time, and its waiters share it.
+//! A bounded LRU cache with a time to live. Concurrent requests for the same key share a single
+//! load.
 
 use std::hash::Hash;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use lru::LruCache;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use wire::command::Refusal;
 
-/// A value, and when its load began.
+/// A cached value and the time at which its load started.
 type Entry<V> = Arc<tokio::sync::Mutex<Option<(Instant, V)>>>;
 
-/// Full: it drops the entry that was used least recently.
+/// A cache that evicts the least recently used entry when it is full.
 pub struct Cache<K, V> {
     entries: Mutex<LruCache<K, Entry<V>>>,
     ttl: Duration,
@@ -21,42 +23,44 @@ pub struct Cache<K, V> {
 impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     #[must_use]
     pub fn new(capacity: usize, ttl: Duration) -> Self {
-        // This way it allocates only as it fills.
+        // Resizing an unbounded cache avoids allocating the full capacity up front.
         let mut entries = LruCache::unbounded();
         entries.resize(NonZeroUsize::new(capacity).unwrap_or(NonZeroUsize::MIN));
         Self { entries: Mutex::new(entries), ttl }
     }
 
-    /// A value within the TTL. Cancel safe.
+    /// Returns the cached value if it is younger than the TTL, and runs `load` otherwise. Cancel
+    /// safe.
     ///
     /// # Errors
-    /// That of `load`; it is not cached.
+    /// Returns the error of `load`. Errors are not cached.
     pub async fn get(
         &self,
         key: K,
         load: impl Future<Output = Result<V, Refusal>>,
     ) -> Result<V, Refusal> {
-        let asked = Instant::now();
-        self.get_if(key, |loaded, _| asked.duration_since(loaded) < self.ttl, load).await
+        let requested = Instant::now();
+        self.get_if(key, |loaded, _| requested.duration_since(loaded) < self.ttl, load).await
     }
 
-    /// As [`Cache::get`], but it also replaces a value that does not match.
+    /// Like [`Cache::get`], but also reloads a cached value for which `matches` returns `false`.
     pub async fn get_matching(
         &self,
         key: K,
         matches: impl Fn(&V) -> bool,
         load: impl Future<Output = Result<V, Refusal>>,
     ) -> Result<V, Refusal> {
-        let asked = Instant::now();
+        let requested = Instant::now();
         let is_fresh =
-            |loaded, value: &V| asked.duration_since(loaded) < self.ttl && matches(value);
+            |loaded, value: &V| requested.duration_since(loaded) < self.ttl && matches(value);
         self.get_if(key, is_fresh, load).await
     }
 
-    /// A value whose load began at `since` or later. Cancel safe.
+    /// Returns a value whose load started at or after `since`, running `load` if necessary. Cancel
+    /// safe.
     ///
     /// # Errors
-    /// As [`Cache::get`].
+    /// Same as [`Cache::get`].
     pub async fn get_since(
         &self,
         key: K,
@@ -90,6 +94,6 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     }
 
     fn entries(&self) -> MutexGuard<'_, LruCache<K, Entry<V>>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock()
     }
 }

@@ -1,4 +1,4 @@
-//! A request that an edge has passed on, and its reply.
+//! A service request forwarded by an edge, and its reply.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -11,13 +11,13 @@ use wire::command::{Actor, Refusal};
 use wire::limits::HTTP_BODY_BYTES;
 use wire::service::CallHead;
 
-/// Answers the calls to one service.
+/// Handles the calls to one service.
 #[async_trait]
 pub trait Handler: Send + Sync + 'static {
-    /// It runs to its end even when the client has gone.
+    /// Handles one call. The future runs to completion even if the client has disconnected.
     ///
     /// # Errors
-    /// The problem that the client gets.
+    /// The returned error is sent to the client.
     async fn call(&self, call: Call) -> Result<Reply, Refusal>;
 }
 
@@ -32,13 +32,15 @@ impl Call {
         &self.head.operation
     }
 
-    /// The user of the token; `unauthenticated` without one.
+    /// Returns the authenticated user, or `unauthenticated` if the request has no token.
     pub fn actor(&self) -> Result<Actor, Refusal> {
         let actor = self.head.caller.as_ref().map(|caller| caller.actor.clone());
-        actor.ok_or_else(|| Refusal::new(ErrorCode::Unauthenticated, "this needs a token"))
+        actor.ok_or_else(|| {
+            Refusal::new(ErrorCode::Unauthenticated, "this request requires a token")
+        })
     }
 
-    /// `forbidden` unless the token has one of these roles.
+    /// Returns `forbidden` unless the token has one of these roles.
     pub fn require(&self, roles: &[&str]) -> Result<(), Refusal> {
         let mut held = self.head.caller.iter().flat_map(|caller| &caller.roles);
         if held.any(|role| roles.contains(&role.as_str())) {
@@ -46,11 +48,11 @@ impl Call {
         }
         Err(Refusal::new(
             ErrorCode::Forbidden,
-            format!("this needs the role {}", roles.join(" or ")),
+            format!("this request requires the role {}", roles.join(" or ")),
         ))
     }
 
-    /// A parameter of the path, counted from 0.
+    /// Returns the path parameter at the zero-based `index`.
     pub fn path(&self, index: usize) -> Result<&str, Refusal> {
         self.head.path.get(index).map(String::as_str).ok_or_else(|| self.unknown())
     }
@@ -60,37 +62,38 @@ impl Call {
         self.head.headers.iter().find(|(it, _)| it == name).map(|(_, value)| value.as_str())
     }
 
-    /// The parameters after the question mark; `bad_request` when they do not fit.
+    /// Parses the query string. Returns `bad_request` if it does not match `T`.
     pub fn parameters<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
-        serde_urlencoded::from_str(&self.head.query).map_err(|error| unwanted("query", error))
+        serde_urlencoded::from_str(&self.head.query)
+            .map_err(|error| invalid_request("query", error))
     }
 
-    /// The body; `too_large` past the limit of HTTP bodies.
+    /// Reads the body. Returns `too_large` if it exceeds the size limit for HTTP bodies.
     pub async fn bytes(&mut self) -> Result<Bytes, Refusal> {
         calls::read(&mut self.body, HTTP_BODY_BYTES).await
     }
 
-    /// The body, a JSON object; `bad_request` when it does not fit. An empty body counts as `{}`.
+    /// Parses the body as a JSON object. Returns `bad_request` if it does not match `T`. An empty
+    /// body is treated as `{}`.
     pub async fn json<T: DeserializeOwned>(&mut self) -> Result<T, Refusal> {
         let body = self.bytes().await?;
         let body = if body.is_empty() { b"{}" } else { body.trim_ascii_start() };
-        // A list would be taken for the fields of a type in their order.
+        // serde would otherwise accept a JSON array as the struct's fields in declaration order.
         if !body.starts_with(b"{") {
-            return Err(unwanted("body", "it is no JSON object"));
+            return Err(invalid_request("body", "expected a JSON object"));
         }
-        serde_json::from_slice(body).map_err(|error| unwanted("body", error))
+        serde_json::from_slice(body).map_err(|error| invalid_request("body", error))
     }
 
-    /// The refusal of an operation that only a newer service knows.
+    /// Returns the error for an unknown operation, such as one that only a newer version supports.
     #[must_use]
     pub fn unknown(&self) -> Refusal {
-        Refusal::new(ErrorCode::NotFound, "the service does not know this request")
+        Refusal::new(ErrorCode::NotFound, "the service does not support this request")
     }
 }
 
-fn unwanted(part: &str, why: impl ToString) -> Refusal {
-    let message =
-        format!("the {part} is not what is wanted: {}", truncate_middle(&why.to_string()));
+fn invalid_request(part: &str, why: impl ToString) -> Refusal {
+    let message = format!("invalid {part}: {}", truncate_middle(&why.to_string()));
     Refusal::new(ErrorCode::BadRequest, message)
 }
 
@@ -107,7 +110,7 @@ impl Reply {
         Self::stream(status, calls::body(body)).header("content-type", "application/json")
     }
 
-    /// 204.
+    /// Returns a `204 No Content` reply.
     #[must_use]
     pub fn empty() -> Self {
         Self::stream(204, calls::body(Bytes::new()))

@@ -1,5 +1,6 @@
-//! The only way out over HTTP. A zone's data goes only to the hosts listed for that zone. A URL that a
-//! user chose leads only to public addresses (SSRF). It follows no redirect and uses no proxy.
+//! The HTTP client for all outbound requests of services. A zone's data is sent only to the hosts
+//! allowed for that zone. To prevent SSRF, a user-supplied URL may resolve only to public
+//! addresses. The client follows no redirects and uses no proxy.
 
 mod connector;
 mod rules;
@@ -30,7 +31,7 @@ use crate::StartError;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Of the answer from a host that a user chose.
+/// Maximum size of a response body from a user-supplied URL.
 const USER_BODY_BYTES_MAX: usize = 64 * 1024;
 const IDLE_CONNECTIONS_PER_HOST: usize = 32;
 
@@ -51,26 +52,26 @@ config::section! {
     }
 }
 
-/// Who chose a URL.
+/// The origin of a URL, which determines the addresses it may reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Chosen {
-    /// A webhook, a push endpoint.
+    /// Supplied by a user, such as a webhook or a push endpoint.
     ByUser,
-    /// It stands in the configuration, and may be private.
+    /// Taken from the configuration. May point to a private address.
     ByOperator,
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum EgressError {
-    /// A rule forbids it. Nothing was sent.
+    /// An egress rule forbids the request. Nothing was sent.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// The request may have arrived.
+    /// The request failed, but the server may have received it.
     #[error("{0}")]
     Failed(String),
 }
 
-/// Cheap to clone.
+/// The outbound HTTP client. Cheap to clone.
 #[derive(Clone)]
 pub struct Egress(Arc<Shared>);
 
@@ -79,13 +80,14 @@ struct Shared {
     allow: Arc<[IpNet]>,
     zones: BTreeMap<ZoneId, Vec<String>>,
     authorities: Vec<CertificateDer<'static>>,
-    /// One for each [`Chosen`], so that no user's request takes an operator's connection.
+    /// One client per [`Chosen`] variant, so that a request to a user-supplied URL never reuses a
+    /// connection opened for a configured URL.
     clients: [OnceLock<Client>; 2],
 }
 
 impl Egress {
     /// # Errors
-    /// When the world lacks a zone, or a file of authorities cannot be read.
+    /// Fails if a configured zone does not exist in the world, or if a CA file cannot be read.
     pub fn new(
         config: Config,
         config_dir: &Path,
@@ -110,11 +112,11 @@ impl Egress {
         Ok(Self(Arc::new(Shared { net, allow, zones, authorities, clients: Default::default() })))
     }
 
-    /// Sends a request and reads the answer, within 15 s. An oversized body from a user's host reads
-    /// as empty.
+    /// Sends a request and reads the response, with a timeout of 15 s. An oversized body from a
+    /// user-supplied URL is returned as empty.
     ///
     /// # Errors
-    /// See [`EgressError`]. No HTTP status is an error.
+    /// See [`EgressError`]. An HTTP error status is returned as a normal response.
     pub async fn send(
         &self,
         zone: ZoneId,
@@ -134,10 +136,10 @@ impl Egress {
             Ok(Response::from_parts(head, body.to_bytes()))
         };
         let answer = tokio::time::timeout(TIMEOUT, exchange).await;
-        answer.map_err(|_| EgressError::Failed("no answer in time".into()))?
+        answer.map_err(|_| EgressError::Failed("the request timed out".into()))?
     }
 
-    /// As [`Egress::send`], but the caller sets the deadline and reads the body.
+    /// Like [`Egress::send`], but the caller applies the timeout and reads the body.
     pub async fn stream(
         &self,
         zone: ZoneId,
@@ -149,8 +151,8 @@ impl Egress {
         self.client(chosen).request(request.map(Full::new)).await.map_err(|error| failed(&error))
     }
 
-    /// Tells a user early that their URL will be refused. A name that does not resolve now passes:
-    /// every connection is checked again.
+    /// Validates a URL in advance, so that the user gets an early error. A host name that does not
+    /// currently resolve passes, because every connection is checked again.
     ///
     /// # Errors
     /// `bad_request` or `residency_denied`.
@@ -159,19 +161,19 @@ impl Egress {
         self.connector(chosen).resolve(url).await.map(drop)
     }
 
-    /// The zone's rule alone, for connections that are not HTTP.
+    /// Checks only the zone's list of allowed hosts. Used for connections that are not HTTP.
     ///
     /// # Errors
-    /// `residency_denied`; the log keeps the evidence.
+    /// `residency_denied`. The rejection is logged as residency evidence.
     pub fn check_host(&self, zone: ZoneId, host: &str) -> Result<(), Refusal> {
         if self.0.zones.get(&zone).is_none_or(|hosts| rules::lists(hosts, host)) {
             return Ok(());
         }
-        tracing::warn!(target: "hearth::residency", evidence = "refused", zone = zone.0, host, "egress to a host outside the zone was refused");
+        tracing::warn!(target: "hearth::residency", evidence = "refused", zone = zone.0, host, "rejected egress to a host outside the zone");
         Err(Refusal::new(ErrorCode::ResidencyDenied, "the tenant's zone does not allow this host"))
     }
 
-    /// Trusts the system's authorities and those of `ca_files`.
+    /// Returns a TLS configuration that trusts the system's CAs and those in `ca_files`.
     #[must_use]
     pub fn tls(&self) -> ClientConfig {
         let mut roots = RootCertStore::empty();
@@ -179,7 +181,7 @@ impl Egress {
         roots.add_parsable_certificates(self.0.authorities.iter().cloned());
         ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
             .with_safe_default_protocol_versions()
-            .expect("ring has them")
+            .expect("ring supports the default protocol versions")
             .with_root_certificates(roots)
             .with_no_client_auth()
     }
@@ -203,7 +205,7 @@ impl Egress {
     }
 }
 
-/// The root cause, which may be the connector's refusal.
+/// Converts the root cause of `error`, which may be a rejection by the connector.
 fn failed(error: &(dyn std::error::Error + 'static)) -> EgressError {
     match (error.downcast_ref::<Refusal>(), error.source()) {
         (Some(refusal), _) => EgressError::Refused(refusal.clone()),
@@ -212,7 +214,8 @@ fn failed(error: &(dyn std::error::Error + 'static)) -> EgressError {
     }
 }
 
-/// The header `Retry-After`, seconds or a date (RFC 9110, 10.2.3). At most a day.
+/// Parses the `Retry-After` header, given in seconds or as a date (RFC 9110, 10.2.3). The result is
+/// capped at one day.
 #[must_use]
 pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?;

@@ -1,5 +1,6 @@
-//! A list of entries that outgrows one table, read newest first. The table `NAME` holds the number of
-//! the newest segment. Entries go into the table `NAME/NUMBER` until that is full.
+//! A list of entries that can grow beyond one table and is read newest first. The table `NAME`
+//! stores the number of the newest segment. Entries are appended to the table `NAME/NUMBER` until
+//! it is full.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,16 +11,16 @@ use sha2::{Digest as _, Sha256};
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId};
 
-use crate::site::Site;
+use crate::context::ServiceContext;
 use crate::table::Table;
 
 const HEAD_KEY: &str = "head";
-/// Keys count down from this time, so that a table lists the newest first.
+/// Keys count down from this timestamp, so that a table lists the newest entry first.
 const TS_MS_MAX: u64 = (1 << 48) - 1;
-/// Hex digits: 12 of the time, 20 of the name's hash.
+/// Length of a key in hex digits: 12 for the timestamp and 20 for the hash of the name.
 const KEY_CHARS: usize = 32;
 
-/// The place of an entry. Its text has at most 43 of `0-9a-f-`.
+/// The id of a journal entry. Its text form has at most 43 characters from `0-9a-f-`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntryId {
     segment: u32,
@@ -44,20 +45,22 @@ impl FromStr for EntryId {
     }
 }
 
-/// One journal of one tenant. Its methods fail as those of [`Table`] do, but it is never full.
+/// One journal of one tenant. Its methods return the same errors as those of [`Table`], except that
+/// a journal is never full.
 pub struct Journal<'a> {
-    site: &'a Site,
+    context: &'a ServiceContext,
     tenant: &'a TenantId,
     name: &'static str,
 }
 
 impl<'a> Journal<'a> {
     #[must_use]
-    pub fn new(site: &'a Site, tenant: &'a TenantId, name: &'static str) -> Self {
-        Self { site, tenant, name }
+    pub fn new(context: &'a ServiceContext, tenant: &'a TenantId, name: &'static str) -> Self {
+        Self { context, tenant, name }
     }
 
-    /// Adds an entry. The same time and name again change nothing, unless a segment began meanwhile.
+    /// Appends an entry. Repeating the call with the same time and name has no effect, unless a new
+    /// segment was started in between.
     pub async fn append<T>(&self, ts_ms: u64, name: &str, value: &T) -> Result<EntryId, Refusal>
     where
         T: Clone + Serialize + DeserializeOwned,
@@ -69,7 +72,7 @@ impl<'a> Journal<'a> {
                 written => return written.map(|_| id),
             }
             let raise = |head: Option<u32>| Ok(head.max(Some(id.segment)));
-            self.site.table(self.tenant, self.name).update(HEAD_KEY, raise).await?;
+            self.context.table(self.tenant, self.name).update(HEAD_KEY, raise).await?;
         }
     }
 
@@ -77,7 +80,7 @@ impl<'a> Journal<'a> {
         self.segment(id.segment).get(&id.key).await
     }
 
-    /// See [`Table::update`].
+    /// Updates an entry by compare-and-swap. See [`Table::update`].
     pub async fn update<T: Serialize + DeserializeOwned>(
         &self,
         id: &EntryId,
@@ -90,13 +93,13 @@ impl<'a> Journal<'a> {
         self.segment(id.segment).delete(&id.key).await
     }
 
-    /// The entries that are older than `after`. It gives fewer than `limit` only at the end.
+    /// Returns the entries older than `after`. Only the last page has fewer than `limit` entries.
     pub async fn page<T: DeserializeOwned>(
         &self,
         after: Option<&EntryId>,
         mut limit: u16,
     ) -> Result<Vec<(EntryId, T)>, Refusal> {
-        // A forged cursor must not start a walk over millions of empty segments.
+        // A forged cursor must not cause a scan of millions of empty segments.
         let first = self.head().await?.min(after.map_or(u32::MAX, |after| after.segment));
         let mut entries = Vec::new();
         for segment in (0..=first).rev() {
@@ -113,11 +116,11 @@ impl<'a> Journal<'a> {
     }
 
     async fn head(&self) -> Result<u32, Refusal> {
-        Ok(self.site.table(self.tenant, self.name).get(HEAD_KEY).await?.unwrap_or(0))
+        Ok(self.context.table(self.tenant, self.name).get(HEAD_KEY).await?.unwrap_or(0))
     }
 
     fn segment(&self, number: u32) -> Table {
-        self.site.table(self.tenant, &format!("{}/{number}", self.name))
+        self.context.table(self.tenant, &format!("{}/{number}", self.name))
     }
 }
 

@@ -1,29 +1,29 @@
-//! What every service stands on. A service takes messages out of the log into the world: push, search,
-//! media, hooks, moderation. It runs in a core or in a worker, and never delays a commit.
+//! Shared infrastructure for the services that consume the message log: push, search, media, hooks
+//! and moderation. A service runs in a core or in a worker, and never delays a commit.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`site`] | the node around a service: the world, the store, the owners of conversations |
-//! | [`table`] | its durable state, in the shard log of the tenant's zone |
-//! | [`cache`] | what it remembers of that for a moment |
-//! | [`journal`] | a list that outgrows one table |
-//! | [`audit`] | the journal of who did what |
-//! | [`suspensions`] | the users whom no edge admits |
-//! | [`call`] | the requests that edges pass on to it |
-//! | [`server`] | accepts these, within the zone rule and fair bounds |
-//! | [`egress`] | its only way out over HTTP |
-//! | `worker` | runs its consumers outside the cores, shard by shard under a lease |
+//! | [`context`] | access to the node's world, its store and the owners of conversations |
+//! | [`table`] | durable key-value state, stored in a shard log of the tenant's zone |
+//! | [`cache`] | a short-lived in-memory cache of that state |
+//! | [`journal`] | a list of entries that spans several tables |
+//! | [`audit`] | a tenant's audit log |
+//! | [`suspensions`] | the list of suspended users, whom edges reject |
+//! | [`call`] | the requests that edges forward to a service |
+//! | [`server`] | accepts these requests, enforcing data residency and concurrency limits |
+//! | [`egress`] | the client for all outbound HTTP requests |
+//! | `worker` | runs consumers outside the cores, with one lease per shard |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod audit;
 pub mod cache;
 pub mod call;
+pub mod context;
 pub mod egress;
 pub mod journal;
 mod owners;
 pub mod server;
-pub mod site;
 pub mod suspensions;
 pub mod table;
 mod worker;
@@ -33,13 +33,13 @@ use std::sync::Arc;
 pub use cache::Cache;
 pub use call::{Call, Handler, Reply};
 pub use consumer::{Consumer, ConsumerContext, ConsumerError, Consumers, Done, Followed, follow};
+pub use context::{ServiceContext, ServiceContextOptions};
 pub use egress::{Chosen, Egress, EgressError, retry_after};
 pub use shard_client::calls::{Body, CHUNK_BYTES, body};
-pub use site::{Site, SiteOptions};
 pub use table::Table;
 pub use worker::Worker;
 
-/// A started service, for its node to run.
+/// A started service: the consumers and the call handler that its node must run.
 #[derive(Default)]
 pub struct Service {
     pub consumers: Consumers,
@@ -52,7 +52,7 @@ impl Service {
         Self::default()
     }
 
-    /// See [`Consumers::with`].
+    /// Adds a consumer. See [`Consumers::with`].
     #[must_use]
     pub fn consumer<C: Consumer + 'static>(
         self,
@@ -67,7 +67,7 @@ impl Service {
     }
 }
 
-/// What is wrong with a service's configuration, and the cure.
+/// An error in a service's configuration. The message explains how to fix it.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct StartError(pub String);

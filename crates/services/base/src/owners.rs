@@ -1,10 +1,12 @@
-//! Asks the owners of conversations, wherever these have moved, within a deadline.
+//! Sends requests to the owners of conversations, with a timeout. Follows redirects for
+//! conversations that have moved.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mesh::Mesh;
+use parking_lot::Mutex;
 use shard_client::{Response, ShardClient};
 use tasks::{Backoff, Tasks};
 use tokio::sync::{Semaphore, oneshot};
@@ -15,7 +17,7 @@ use wire::version::{self, Feature};
 use wire::{ConversationId, ErrorCode, ShardId};
 
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Unanswered requests to one shard. Full: the next one waits, within its deadline.
+/// Maximum number of outstanding requests per shard. Further requests wait until their timeout.
 const OPEN_MAX: usize = 256;
 
 pub(crate) struct Owners {
@@ -37,7 +39,7 @@ impl Owners {
         command: Command,
     ) -> Result<Answer, Refusal> {
         let frame = move |rid| ToOwner::Command { rid, actor, conversation, command };
-        Box::pin(self.ask(conversation, frame)).await
+        Box::pin(self.request(conversation, frame)).await
     }
 
     pub(crate) async fn query(
@@ -47,23 +49,23 @@ impl Owners {
         query: Query,
     ) -> Result<Answer, Refusal> {
         let frame = move |rid| ToOwner::Query { rid, actor, conversation, query };
-        Box::pin(self.ask(conversation, frame)).await
+        Box::pin(self.request(conversation, frame)).await
     }
 
-    async fn ask(
+    async fn request(
         &self,
         conversation: ConversationId,
         frame: impl FnOnce(u64) -> ToOwner + Clone + Send + Sync + 'static,
     ) -> Result<Answer, Refusal> {
-        // An older core could not read a log that holds the id of a table.
-        if self.mesh.lacking(Feature::Services).is_some() {
+        // An older core could not read a log that contains a table's id.
+        if self.mesh.node_without(Feature::Services).is_some() {
             return Err(version::missing_feature(Feature::Services));
         }
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
         let mut shard = conversation.shard;
         let answer = async {
             loop {
-                match self.ask_in(shard, conversation, frame.clone()).await? {
+                match self.request_in(shard, conversation, frame.clone()).await? {
                     Response::Moved(home) => shard = home.shard,
                     Response::Answered(Err(refusal)) if refusal.code.is_retryable() => {
                         backoff.pause().await
@@ -76,22 +78,22 @@ impl Owners {
         answer.ok().flatten().unwrap_or_else(|| Err(unavailable()))
     }
 
-    /// None when the node stops.
-    async fn ask_in(
+    /// Sends the request to one shard. Returns `None` if the node is shutting down.
+    async fn request_in(
         &self,
         shard: ShardId,
         conversation: ConversationId,
         frame: impl FnOnce(u64) -> ToOwner + Send + Sync + 'static,
     ) -> Option<Response> {
         let open = {
-            let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut open = self.open.lock();
             open.entry(shard).or_insert_with(|| Arc::new(Semaphore::new(OPEN_MAX))).clone()
         };
         let permit = open.acquire_owned().await.ok()?;
         let (answer, answered) = oneshot::channel();
         let respond = Box::new(move |response| {
             drop(permit);
-            // The caller may have given up.
+            // The caller may have timed out.
             let _ = answer.send(response);
         });
         self.client.send_frame(shard, conversation, frame, respond);
@@ -100,5 +102,5 @@ impl Owners {
 }
 
 pub(crate) fn unavailable() -> Refusal {
-    Refusal::new(ErrorCode::HomeUnavailable, "the home does not answer; try again")
+    Refusal::new(ErrorCode::HomeUnavailable, "the home region is not responding; try again")
 }

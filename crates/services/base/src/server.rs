@@ -1,5 +1,5 @@
-//! Accepts calls from the mesh. It refuses what would leave a tenant's zone, and callers who have
-//! too many calls open.
+//! Accepts service calls from the mesh. Rejects calls that would take data out of a tenant's zone,
+//! and callers that have too many calls in progress.
 
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
@@ -17,29 +17,32 @@ use wire::stream::CallFrame;
 use wire::{ErrorCode, NodeId, NodeRole, RegionId};
 
 use crate::call::{Call, Handler, Reply};
-use crate::site::Site;
+use crate::context::ServiceContext;
 
-/// Open calls with a user: of a node, of a tenant, and of that user. Full: `overloaded`.
+/// Maximum number of concurrent authenticated calls per node, per tenant and per user. Further
+/// calls fail with `overloaded`.
 const OPEN_MAX: [u32; 3] = [512, 256, 64];
-/// Open calls of one operation without a user: of a node, and of a tenant. They count apart. So
-/// strangers cannot crowd out users, and neither can crowd out an edge's poll of suspensions.
+/// Maximum number of concurrent calls without a user, for each operation, per node and per tenant.
+/// They are counted separately, so that unauthenticated clients cannot starve users and neither can
+/// starve an edge's poll for suspensions.
 const OPERATION_OPEN_MAX: [u32; 2] = [128, 64];
 
-/// The body of a call uses it first, then the reply.
+/// The channel of a call, used first by the request body and then by the reply.
 type SharedChannel = Arc<tokio::sync::Mutex<(Sender, Receiver)>>;
 
 struct Server {
-    site: Site,
+    context: ServiceContext,
     handlers: HashMap<&'static str, Arc<dyn Handler>>,
     open: KeyedSemaphore<String>,
 }
 
-/// Answers calls until the site's tasks stop.
-pub fn start(site: &Site, handlers: HashMap<&'static str, Arc<dyn Handler>>) {
-    let server = Arc::new(Server { site: site.clone(), handlers, open: KeyedSemaphore::default() });
-    site.tasks.spawn_until_stop("calls", async move {
-        while let Some(channel) = server.site.mesh.accept_call().await {
-            server.site.tasks.spawn_until_stop("call", server.clone().serve(channel));
+/// Serves calls until the context's tasks are stopped.
+pub fn start(context: &ServiceContext, handlers: HashMap<&'static str, Arc<dyn Handler>>) {
+    let server =
+        Arc::new(Server { context: context.clone(), handlers, open: KeyedSemaphore::default() });
+    context.tasks.spawn_until_stop("calls", async move {
+        while let Some(channel) = server.context.mesh.accept_call().await {
+            server.context.tasks.spawn_until_stop("call", server.clone().serve(channel));
         }
     });
 }
@@ -49,7 +52,8 @@ impl Server {
         let peer = channel.peer().clone();
         let (sender, mut receiver) = channel.split();
         let Ok(CallFrame::Call(head)) = calls::receive(&mut receiver).await else { return };
-        // Unread, it would fill the window of a link that messages share.
+        // Read the first chunk now. Left unread, it would fill the flow-control window of a link
+        // that also carries chat messages.
         let Ok((first, is_last)) = calls::receive_chunk(&mut receiver).await else { return };
         let channel: SharedChannel = Arc::new((sender, receiver).into());
         let rest = later_chunks((!is_last).then(|| channel.clone()));
@@ -57,7 +61,7 @@ impl Server {
         let answered = self.answer(&peer, call, &channel).await;
         let Some(channel) = Arc::into_inner(channel) else { return };
         let (mut sender, _receiver) = channel.into_inner();
-        // The caller may be gone.
+        // The caller may have disconnected.
         if let Err(refusal) = answered {
             let _ = calls::send(&mut sender, &CallFrame::Refused(refusal)).await;
         }
@@ -71,23 +75,23 @@ impl Server {
         channel: &SharedChannel,
     ) -> Result<(), Refusal> {
         let head = &call.head;
-        check_zone(&self.site.world, self.site.node.region, peer, head)?;
-        // A caller who comes through a relay cannot know what runs here.
+        check_zone(&self.context.world, self.context.node.region, peer, head)?;
+        // A caller that connects through a relay cannot know which services this node runs.
         let handler = self.handlers.get(head.service.as_str());
-        let handler = handler
-            .ok_or_else(|| Refusal::new(ErrorCode::HomeUnavailable, "this node does not run it"))?;
+        let handler = handler.ok_or_else(|| {
+            Refusal::new(ErrorCode::HomeUnavailable, "this node does not run the service")
+        })?;
         let _permits = admit(&self.open, head)?;
         let reply = handler.call(call);
         let reply = AssertUnwindSafe(reply).catch_unwind().await;
-        let reply =
-            reply.map_err(|_| Refusal::new(ErrorCode::Internal, "the service has failed"))?;
+        let reply = reply.map_err(|_| Refusal::new(ErrorCode::Internal, "the service failed"))?;
         send_reply(reply?, channel).await
     }
 }
 
 fn admit(open: &KeyedSemaphore<String>, head: &CallHead) -> Result<Vec<Permit<String>>, Refusal> {
     let CallHead { tenant, service, operation, .. } = head;
-    let overloaded = || Refusal::new(ErrorCode::Overloaded, "too many requests at once");
+    let overloaded = || Refusal::new(ErrorCode::Overloaded, "too many concurrent requests");
     let take = |(key, max)| open.try_acquire(key, max).ok_or_else(overloaded);
     let Some(caller) = &head.caller else {
         let keys = [format!("{service}/{operation}"), format!("{service}/{operation}/{tenant}")];
@@ -115,11 +119,15 @@ fn check_zone(
     if is_allowed && head.caller.as_ref().is_none_or(|caller| caller.actor.tenant == head.tenant) {
         return Ok(());
     }
-    tracing::warn!(target: "hearth::residency", evidence = "refused", tenant = %head.tenant, %peer, "a call from outside the zone was refused");
-    Err(Refusal::new(ErrorCode::ResidencyDenied, "one of the two nodes may not carry this zone"))
+    tracing::warn!(target: "hearth::residency", evidence = "refused", tenant = %head.tenant, %peer, "rejected a call from outside the zone");
+    Err(Refusal::new(
+        ErrorCode::ResidencyDenied,
+        "this node or the peer may not carry this zone's data",
+    ))
 }
 
-/// Each is asked for when the handler wants it.
+/// Returns the remaining chunks of the request body. Each chunk is requested only when the handler
+/// polls for it.
 fn later_chunks(channel: Option<SharedChannel>) -> Body {
     let chunks = stream::try_unfold(channel, |channel| async {
         let Some(channel) = channel else { return Ok(None) };
@@ -144,7 +152,7 @@ async fn send_reply(reply: Reply, channel: &SharedChannel) -> Result<(), Refusal
         if matches!(chunk, CallFrame::Chunk { is_last: true, .. }) {
             return Ok(());
         }
-        // A chunk that the handler asked for and did not read comes first.
+        // A chunk that the handler requested but did not read may arrive first; skip it.
         while calls::receive(receiver).await? != CallFrame::Next {}
     }
 }
@@ -156,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pinned_tenants_call_is_taken_only_inside_its_zone_and_from_inside() {
+    fn a_pinned_tenants_call_is_accepted_only_if_both_nodes_are_in_its_zone() {
         let world = World::default_world();
         let head = CallHead::new("search", "search", TenantId::new("demo-eu").unwrap());
         let takes = |here, peer: &str| {
@@ -167,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_leave_room_for_users_and_both_for_the_poll_of_suspensions() {
+    fn unauthenticated_calls_user_calls_and_suspension_polls_have_separate_limits() {
         let open = KeyedSemaphore::default();
         let head = |operation, tenant: usize| {
             CallHead::new("any", operation, TenantId::new(format!("t{tenant}")).unwrap())

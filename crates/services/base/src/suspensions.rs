@@ -1,11 +1,11 @@
-//! The users of a tenant whom no edge admits. Edges poll the list through the moderation service, so
-//! it has no effect where that does not run.
+//! A tenant's suspended users, whom edges reject. Edges poll the list through the moderation
+//! service, so suspensions have no effect where that service does not run.
 
 use serde::{Deserialize, Serialize};
 use wire::command::Refusal;
 use wire::{TenantId, UserId};
 
-use crate::site::Site;
+use crate::context::ServiceContext;
 use crate::table::Table;
 
 const USER_PREFIX: &str = "user/";
@@ -34,13 +34,13 @@ impl Suspension {
     }
 }
 
-/// Its methods fail as those of [`Table`] do.
+/// A tenant's list of suspensions. Its methods return the same errors as those of [`Table`].
 pub struct Suspensions(Table);
 
 impl Suspensions {
     #[must_use]
-    pub fn of(site: &Site, tenant: &TenantId) -> Self {
-        Self(site.table(tenant, "suspensions"))
+    pub fn of(context: &ServiceContext, tenant: &TenantId) -> Self {
+        Self(context.table(tenant, "suspensions"))
     }
 
     pub async fn suspend(&self, suspension: &Suspension) -> Result<(), Refusal> {
@@ -51,13 +51,14 @@ impl Suspensions {
         self.replace(user, None).await
     }
 
-    /// Those in force, in the order of user ids.
+    /// Returns the suspensions that are in force, ordered by user id.
     pub async fn list(&self, now_ms: u64) -> Result<Vec<Suspension>, Refusal> {
         let all = self.0.list::<Suspension>(USER_PREFIX).await?.into_iter();
         Ok(all.map(|(_, it)| it).filter(|it| it.is_in_force(now_ms)).collect())
     }
 
-    /// Changes after each change of the list; 0 before the first. Read it before the list.
+    /// Returns a value that changes after every change to the list, or 0 before the first change.
+    /// Read it before reading the list.
     pub async fn version(&self) -> Result<u64, Refusal> {
         Ok(self.0.get(VERSION_KEY).await?.unwrap_or(0))
     }

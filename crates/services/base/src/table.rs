@@ -1,4 +1,5 @@
-//! The durable state of a service: JSON values by key, committed in the shard log like messages.
+//! The durable state of a service: a map from keys to JSON values, committed to the shard log like
+//! messages.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +14,16 @@ use wire::{ConversationId, ErrorCode};
 
 use crate::owners::Owners;
 
-/// Tries of a conditional write that others keep overtaking.
+/// Maximum number of attempts of a compare-and-swap that keeps conflicting with other writers.
 const UPDATE_TRIES: usize = 24;
 
-/// Every method asks the table's owner. A write that is dropped or times out may still happen.
+/// A handle to a table. Every method sends a request to the table's owner. A write that is dropped
+/// or times out may still be applied.
 ///
 /// # Errors
-/// Every method: `home_unavailable` after 10 s; `not_found` for a tenant that the world does not know.
-/// Writes: `too_large` past 128 KiB, `quota_exceeded` past 16,384 keys or 16 MiB.
+/// Every method returns `home_unavailable` after 10 s, and `not_found` for a tenant that does not
+/// exist in the world. Writes return `too_large` above 128 KiB, and `quota_exceeded` if the table
+/// would exceed 16,384 keys or 16 MiB.
 #[derive(Clone)]
 pub struct Table {
     owners: Arc<Owners>,
@@ -43,7 +46,7 @@ impl Table {
         self.entry(key).await?.as_ref().map(decode).transpose()
     }
 
-    /// All entries whose keys begin so, in the order of keys.
+    /// Returns all entries whose key starts with `prefix`, in key order.
     pub async fn list<T: DeserializeOwned>(
         &self,
         prefix: &str,
@@ -51,7 +54,8 @@ impl Table {
         self.page(prefix, None, u16::MAX).await
     }
 
-    /// As [`Table::list`], after a key. It gives fewer than `limit` only at the end.
+    /// Like [`Table::list`], but starts after the key `after`. Only the last page has fewer than
+    /// `limit` entries.
     pub async fn page<T: DeserializeOwned>(
         &self,
         prefix: &str,
@@ -70,8 +74,9 @@ impl Table {
         self.write(key, None, None).await
     }
 
-    /// Compare-and-swap; none stands for an absent entry. Returns the new value. `change` runs again
-    /// after a conflict. Across a takeover it may, rarely, see a value that already holds its effect.
+    /// Updates an entry by compare-and-swap and returns the new value. `None` represents an absent
+    /// entry. `change` runs again after a conflict. In rare cases, across a takeover, it may
+    /// receive a value that already includes its own effect.
     pub async fn update<T: Serialize + DeserializeOwned>(
         &self,
         key: &str,
@@ -91,7 +96,7 @@ impl Table {
                 written => return written.map(|()| new),
             }
         }
-        Err(Refusal::new(ErrorCode::Overloaded, "too many change this at once; try again"))
+        Err(Refusal::new(ErrorCode::Overloaded, "too many concurrent updates; try again"))
     }
 
     async fn entry(&self, key: &str) -> Result<Option<Stored>, Refusal> {
@@ -141,11 +146,11 @@ fn encode(value: &impl Serialize) -> Bytes {
 
 fn decode<T: DeserializeOwned>(stored: &Stored) -> Result<T, Refusal> {
     serde_json::from_slice(stored.value.as_deref().unwrap_or_default()).map_err(|_| {
-        tracing::error!(tenant = %stored.tenant, table = %stored.table, "an entry cannot be read");
+        tracing::error!(tenant = %stored.tenant, table = %stored.table, "failed to decode a table entry");
         unreadable()
     })
 }
 
 fn unreadable() -> Refusal {
-    Refusal::new(ErrorCode::Internal, "an entry cannot be read")
+    Refusal::new(ErrorCode::Internal, "failed to decode a table entry")
 }

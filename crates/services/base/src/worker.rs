@@ -1,9 +1,10 @@
-//! Runs the consumers of services outside the cores, on the shards whose leases this node holds.
+//! Runs the services' consumers outside the cores, on the shards whose leases this node holds.
 //!
-//! Each zone has a [`Roster`] for each consumer, changed by compare-and-swap. A worker enters itself,
-//! and removes workers that gossip holds dead. A read of the roster renews a worker's leases for
-//! [`LEASE`] from when it asked, and a new holder waits longer than that. So a wrong suspicion moves
-//! shards, and does not make two workers run one. While nobody comes or goes, nothing is written.
+//! Each zone has one [`Roster`] per consumer, updated by compare-and-swap. A worker adds itself and
+//! removes the workers that gossip reports as dead. Reading the roster renews a worker's leases for
+//! [`LEASE`], measured from the start of the read, and a new holder waits longer than that. A false
+//! suspicion therefore moves shards, but never makes two workers run the same shard. Nothing is
+//! written while the set of workers is unchanged.
 
 mod roster;
 
@@ -19,55 +20,58 @@ use tokio::time::{Instant, sleep, timeout_at};
 use wire::{ShardId, ZoneId};
 
 use self::roster::Roster;
-use crate::site::Site;
+use crate::context::ServiceContext;
 
 const LEASE: Duration = Duration::from_secs(5);
-/// For clock rates that differ, and for the last holder to write its cursor.
+/// Extra wait that covers clock drift and lets the previous holder write its cursor.
 const MARGIN: Duration = Duration::from_millis(500);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
-/// A worker that has just started has not heard of the others yet, and removes none.
+/// Time after startup during which a worker removes no other workers, because gossip may not have
+/// reported them yet.
 const GOSSIP_WAIT: Duration = Duration::from_secs(10);
 
-/// Cheap to clone. It ends with the tasks of its site.
+/// A handle to the worker. Cheap to clone. The worker stops with the tasks of its context.
 #[derive(Clone)]
 pub struct Worker {
-    site: Site,
+    context: ServiceContext,
     shard_client: ShardClient,
     is_draining: Arc<AtomicBool>,
     running: watch::Sender<BTreeSet<(&'static str, ShardId)>>,
 }
 
-/// What the last read of a roster allows this worker.
-struct Held {
+/// The leases that this worker holds according to the last read of a roster.
+struct HeldLeases {
     epochs: BTreeMap<ShardId, u64>,
     until: Instant,
 }
 
-impl Held {
+impl HeldLeases {
     fn epoch(&self, shard: ShardId) -> Option<u64> {
         self.epochs.get(&shard).copied().filter(|_| Instant::now() < self.until)
     }
 }
 
 impl Worker {
-    /// For all zones of the site's region.
+    /// Starts the worker for all zones of the node's region.
     #[must_use]
-    pub fn start(site: &Site, consumers: &Consumers) -> Self {
-        let Site { world, mesh, tasks, .. } = site.clone();
+    pub fn start(context: &ServiceContext, consumers: &Consumers) -> Self {
+        let ServiceContext { world, mesh, tasks, .. } = context.clone();
         let worker = Self {
-            site: site.clone(),
+            context: context.clone(),
             shard_client: ShardClient::new(world.clone(), mesh.clone(), tasks.clone()),
             is_draining: Arc::default(),
             running: watch::Sender::default(),
         };
-        // A worker serves no shard: dropped, these channels end.
+        // A worker owns no shards, so it closes incoming channels by dropping them.
         tasks.spawn_until_stop("intake", async move { while mesh.accept().await.is_some() {} });
-        for zone in world.zones_of(site.node.region) {
+        for zone in world.zones_of(context.node.region) {
             let mut shards = world.all_shards();
             shards.retain(|shard| shard.zone == zone.id);
             for (name, consumer) in consumers.each() {
-                let held =
-                    watch::Sender::new(Held { epochs: BTreeMap::new(), until: Instant::now() });
+                let held = watch::Sender::new(HeldLeases {
+                    epochs: BTreeMap::new(),
+                    until: Instant::now(),
+                });
                 for &shard in &shards {
                     let run = worker.clone().run(name, consumer.clone(), shard, held.subscribe());
                     tasks.spawn("consumer", run);
@@ -79,16 +83,17 @@ impl Worker {
         worker
     }
 
-    /// Which consumer runs on which shard now.
+    /// Returns the consumers that are currently running, each with its shard.
     #[must_use]
     pub fn running(&self) -> BTreeSet<(&'static str, ShardId)> {
         self.running.borrow().clone()
     }
 
-    /// Leaves the rosters, and resolves when its consumers have ended. Dropped, it goes on draining.
+    /// Leaves the rosters and waits until this worker's consumers have stopped. Draining continues
+    /// if the future is dropped.
     pub async fn drain(&self) {
         self.is_draining.store(true, Ordering::Relaxed);
-        // `self` holds the sender.
+        // Cannot fail, because `self` holds the sender.
         let _ = self.running.subscribe().wait_for(BTreeSet::is_empty).await;
     }
 
@@ -106,10 +111,10 @@ impl Worker {
         name: &'static str,
         zone: ZoneId,
         shards: Vec<ShardId>,
-        held: watch::Sender<Held>,
+        held: watch::Sender<HeldLeases>,
     ) {
-        let Site { world, node, mesh, .. } = &self.site;
-        let (table, started) = (self.site.zone_table(zone), Instant::now());
+        let ServiceContext { world, node, mesh, .. } = &self.context;
+        let (table, started) = (self.context.zone_table(zone), Instant::now());
         let change = |roster: Option<Roster>| {
             let mut roster = roster.unwrap_or_default();
             if started.elapsed() >= GOSSIP_WAIT {
@@ -128,13 +133,13 @@ impl Worker {
             match table.update(&format!("workers/{name}"), change).await {
                 Ok(roster) => {
                     let own = |&shard| Some((shard, roster.as_ref()?.held_by(node, shard)?));
-                    held.send_replace(Held {
+                    held.send_replace(HeldLeases {
                         epochs: shards.iter().filter_map(own).collect(),
                         until,
                     });
                 }
                 Err(refusal) => {
-                    tracing::warn!(consumer = name, zone = zone.0, %refusal, "leases not renewed, retrying");
+                    tracing::warn!(consumer = name, zone = zone.0, %refusal, "failed to renew leases, retrying");
                 }
             }
             sleep(RENEWAL_INTERVAL).await;
@@ -147,17 +152,18 @@ impl Worker {
         name: &'static str,
         consumer: Consumers,
         shard: ShardId,
-        mut held: watch::Receiver<Held>,
+        mut held: watch::Receiver<HeldLeases>,
     ) {
-        let (stopping, mut last) = (self.site.tasks.stopping(), None);
+        let (stopping, mut last) = (self.context.tasks.stopping(), None);
         while let Some(Some(epoch)) =
             stopping.run_until_cancelled(acquire(&mut held, shard, last)).await
         {
             last = Some(epoch);
-            tracing::info!(consumer = name, %shard, epoch, "lease acquired, consumer starts");
+            tracing::info!(consumer = name, %shard, epoch, "lease acquired, starting consumer");
             self.running.send_if_modified(|running| running.insert((name, shard)));
             let stop = stopping.child_token();
-            let consume = consumer.run_detached(shard, &self.site.store, &self.shard_client, &stop);
+            let consume =
+                consumer.run_detached(shard, &self.context.store, &self.shard_client, &stop);
             tokio::join!(Box::pin(consume), async {
                 until_lost(&mut held, shard, epoch).await;
                 stop.cancel();
@@ -168,10 +174,11 @@ impl Worker {
     }
 }
 
-/// Waits for a lease, and until that of the holder before has expired. `waited`: an epoch for which
-/// it has. None when renewals have ended.
+/// Waits until this worker holds the lease and the previous holder's lease has expired, then
+/// returns the epoch. `waited` is an epoch for which that wait is already over. Returns `None` if
+/// renewals have stopped.
 async fn acquire(
-    held: &mut watch::Receiver<Held>,
+    held: &mut watch::Receiver<HeldLeases>,
     shard: ShardId,
     mut waited: Option<u64>,
 ) -> Option<u64> {
@@ -184,7 +191,7 @@ async fn acquire(
     }
 }
 
-async fn until_lost(held: &mut watch::Receiver<Held>, shard: ShardId, epoch: u64) {
+async fn until_lost(held: &mut watch::Receiver<HeldLeases>, shard: ShardId, epoch: u64) {
     loop {
         let (now, until) = {
             let held = held.borrow_and_update();
@@ -205,7 +212,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_holder_that_cannot_renew_stops_before_the_next_one_starts() {
         let (shard, began) = (World::default_world().all_shards()[0], Instant::now());
-        let held = |epoch, until| watch::channel(Held { epochs: [(shard, epoch)].into(), until });
+        let held =
+            |epoch, until| watch::channel(HeldLeases { epochs: [(shard, epoch)].into(), until });
         let ((_cut_off, mut old), (_renews, mut new)) =
             (held(1, began + LEASE), held(2, began + LEASE * 9));
         tokio::select! {

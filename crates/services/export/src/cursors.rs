@@ -1,4 +1,4 @@
-//! How far an export has come in each shard, and the file that keeps it.
+//! An export's position in each shard, and the file that stores these positions.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use wire::{Position, ShardId};
 
-/// By the name of the shard. A shard without a cursor is read from its beginning.
+/// Cursors by shard name. A shard without a cursor is read from the beginning.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Cursors(BTreeMap<String, Position>);
 
@@ -22,18 +22,20 @@ impl Cursors {
     }
 }
 
-/// Why the file cannot be used. It still holds cursors that the sink has confirmed.
+/// An error from the cursor file. The file still contains only cursors that the sink has confirmed.
 #[derive(Debug, thiserror::Error)]
 pub enum CursorError {
-    #[error("another export uses this cursor file")]
+    #[error("another export is using this cursor file")]
     InUse,
-    #[error("this is no cursor file ({0}); without one the export starts from the beginning")]
+    #[error(
+        "not a valid cursor file ({0}); without a cursor file the export starts from the beginning"
+    )]
     Malformed(#[from] serde_json::Error),
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
-/// The cursors of one export, which has the file to itself.
+/// The cursor file of one export, which holds an exclusive lock on it.
 pub struct CursorFile {
     path: PathBuf,
     pub(crate) cursors: Cursors,
@@ -41,10 +43,10 @@ pub struct CursorFile {
 }
 
 impl CursorFile {
-    /// Reads it, if it is there. Blocks.
+    /// Locks the file and reads it if it exists. Performs blocking I/O.
     ///
     /// # Errors
-    /// [`CursorError`].
+    /// See [`CursorError`].
     pub fn open(path: &Path) -> Result<Self, CursorError> {
         let lock = File::create(beside(path, ".lock"))?;
         lock.try_lock().map_err(|error| match error {
@@ -59,7 +61,8 @@ impl CursorFile {
         Ok(Self { path: path.to_owned(), cursors, _lock: lock })
     }
 
-    /// Replaces the file. A crash leaves the old cursors or the new ones, and both lose nothing.
+    /// Replaces the file atomically. A crash leaves either the old or the new cursors, and neither
+    /// loses records.
     pub(crate) async fn save(&self) -> Result<(), CursorError> {
         let (path, bytes) = (self.path.clone(), serde_json::to_vec(&self.cursors)?);
         let replace = move || {

@@ -1,4 +1,5 @@
-//! Carries batches from a source to a sink. A cursor moves only behind what the sink has confirmed.
+//! Copies batches from a source to a sink. A cursor advances only past records that the sink has
+//! confirmed.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -12,26 +13,27 @@ use crate::sink::Sink;
 use crate::source::Source;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
-/// Batches between two writes of the cursors, at most.
-const BATCHES_AT_ONCE: usize = 256;
+/// Maximum number of batches between two writes of the cursor file.
+const BATCHES_PER_WRITE_MAX: usize = 256;
 
-/// Exports for ever, through outages of both sides. It may be dropped or killed at any moment.
+/// Exports indefinitely, retrying through outages of the source and the sink. The future may be
+/// dropped, or the process killed, at any time.
 ///
 /// # Errors
-/// When the cursors cannot be written.
+/// Fails if the cursors cannot be written.
 pub async fn run(
     source: &dyn Source,
     sink: &mut dyn Sink,
     mut file: CursorFile,
 ) -> Result<Infallible, CursorError> {
-    // So that a wrong address shows at once, also while nobody writes.
+    // An empty write reveals a wrong sink address immediately, even if there are no records yet.
     deliver(sink, &[]).await;
     let mut backoff = BACKOFF;
     loop {
         match source.open(&file.cursors).await {
             Ok(batches) => {
                 tracing::info!("exporting");
-                let mut chunks = batches.ready_chunks(BATCHES_AT_ONCE);
+                let mut chunks = batches.ready_chunks(BATCHES_PER_WRITE_MAX);
                 while let Some(batches) = chunks.next().await {
                     backoff.reset();
                     let mut records = Vec::new();
@@ -42,9 +44,9 @@ pub async fn run(
                     deliver(sink, &records).await;
                     file.save().await?;
                 }
-                tracing::warn!("the log broke off, reading again from the cursors");
+                tracing::warn!("the log stream ended, reopening it at the cursors");
             }
-            Err(error) => tracing::warn!(%error, "the log cannot be read, retrying"),
+            Err(error) => tracing::warn!(%error, "failed to read the log, retrying"),
         }
         backoff.pause().await;
     }
@@ -53,7 +55,7 @@ pub async fn run(
 async fn deliver(sink: &mut dyn Sink, records: &[Record]) {
     let mut backoff = BACKOFF;
     while let Err(error) = sink.write(records).await {
-        tracing::warn!(%error, records = records.len(), "the sink did not confirm, retrying");
+        tracing::warn!(%error, records = records.len(), "the sink did not confirm the write, retrying");
         backoff.pause().await;
     }
 }

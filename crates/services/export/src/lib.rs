@@ -1,15 +1,15 @@
-//! The log of a zone as a stream for other programs: `hearth export`.
+//! Streams the log of a zone to external systems. Implements `hearth export`.
 //!
-//! | module | what it does | from -> to |
+//! | module | purpose | from -> to |
 //! |---|---|---|
-//! | [`source`] | follows all shards of the zone, and keeps each conversation in order across a move | the store -> batches |
-//! | [`record`] | says what leaves and in which form; pure | a change -> JSON |
-//! | [`exporter`] | writes until the sink confirms, and only then moves the cursors | batches -> a sink |
+//! | [`source`] | follows all shards of the zone and keeps each conversation in order across a move | the store -> batches |
+//! | [`record`] | defines the exported data and its format; no I/O | a change -> JSON |
+//! | [`exporter`] | retries a write until the sink confirms it, then advances the cursors | batches -> a sink |
 //! | [`sink`] | Kafka, NATS JetStream, or a file | |
-//! | [`cursors`] | the file that says where the next run goes on | |
+//! | [`cursors`] | the file that records where the next run resumes | |
 //!
-//! Records come at least once. The export only reads the store: no commit waits for it. Nothing of
-//! user streams, directories or the tables of services ever leaves.
+//! Records are delivered at least once. The export only reads the store, so no commit waits for it.
+//! User streams, directories and service tables are never exported.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

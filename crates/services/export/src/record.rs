@@ -1,5 +1,5 @@
-//! What leaves, and in which form: `docs/reference/export.schema.json`. Each change of a chat is one record,
-//! so `ver` has no holes. Payloads are those that clients get.
+//! The export format, specified in `docs/reference/export.schema.json`. Each change of a chat is
+//! one record, so `ver` has no gaps. The payloads are the same as those that clients receive.
 
 use serde::{Deserialize, Serialize};
 use topology::World;
@@ -9,14 +9,14 @@ use wire::client::event::{
 };
 use wire::{ConversationId, ConversationKind, TenantId, UserId};
 
-/// One change as a sink takes it.
+/// One change, serialized for a sink.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// The same each time that the change is exported.
+    /// An id that is the same every time the change is exported.
     pub(crate) id: String,
     pub(crate) tenant: TenantId,
     pub(crate) conversation: ConversationId,
-    /// One line.
+    /// The record as a single line of JSON.
     pub(crate) json: String,
 }
 
@@ -65,7 +65,8 @@ impl Record {
             payload: payload(world, change),
         };
         let json = serde_json::to_string(&envelope).expect("all keys are strings");
-        // `meta` is the sender's own JSON and may have line breaks, though never inside a string.
+        // `meta` is JSON supplied by the sender and may contain line breaks, though never inside a
+        // string.
         let json = json.replace(['\n', '\r'], " ");
         Self { id, tenant, conversation, json }
     }
@@ -105,7 +106,7 @@ fn payload(world: &World, change: &Change) -> Payload {
             let home_region = Some(world.region_name(moved.here.shard.home));
             Payload::Updated(UpdatedPayload { home_region, ..bare })
         }
-        // Invite links are secrets and blocks are private: only their `ver` leaves.
+        // Invite links are secret and blocks are private, so only their `ver` is exported.
         Event::InvitesChanged(_)
         | Event::Blocked(_)
         | Event::MovedOut(_)

@@ -1,4 +1,5 @@
-//! Where records go. A sink connects at its first write, and again after each one that failed.
+//! Destinations for records. A sink connects on its first write and reconnects after each failed
+//! write.
 
 // Without the broker sinks, their shared helpers and the constructors' arguments are unused.
 #![cfg_attr(not(all(feature = "kafka", feature = "nats")), allow(dead_code, unused_variables))]
@@ -22,20 +23,20 @@ use rustls::{ClientConfig, RootCertStore};
 pub use self::file::File;
 use crate::record::Record;
 
-/// Longest wait for one answer of a broker.
+/// Timeout for one request to a broker.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[async_trait]
 pub trait Sink: Send {
-    /// Returns when all records are stored. No record is stored before all earlier ones of its
-    /// conversation.
+    /// Writes the records and returns once all of them are stored. No record is stored before all
+    /// earlier records of its conversation.
     ///
     /// # Errors
-    /// Some may be stored; the caller writes all of them again.
+    /// Some records may have been stored. The caller writes all of them again.
     async fn write(&mut self, records: &[Record]) -> Result<(), SinkError>;
 }
 
-/// The SASL mechanism of a login.
+/// The SASL authentication mechanism.
 #[derive(Clone, Copy, Debug)]
 pub enum Mechanism {
     Plain,
@@ -75,7 +76,7 @@ pub fn nats(
     Err(failed(service::MissingFeature("nats")))
 }
 
-/// What went wrong, in words for operators.
+/// A sink error with a message for operators.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct SinkError(String);
@@ -84,38 +85,39 @@ fn failed(error: impl Display) -> SinkError {
     SinkError(error.to_string())
 }
 
-/// The clients of the brokers retry by themselves, for ever and without a word.
-async fn in_time<T, E: Display>(
+/// Applies [`REQUEST_TIMEOUT`] to a request. The broker clients would otherwise retry silently
+/// forever.
+async fn with_timeout<T, E: Display>(
     request: impl Future<Output = Result<T, E>>,
 ) -> Result<T, SinkError> {
     let answer = tokio::time::timeout(REQUEST_TIMEOUT, request).await;
-    answer.map_err(|_| failed("the broker did not answer in time"))?.map_err(failed)
+    answer.map_err(|_| failed("the request to the broker timed out"))?.map_err(failed)
 }
 
-/// How an export and its broker prove who they are.
+/// TLS settings and credentials for the connection to a broker.
 pub struct Access {
     tls: Option<ClientConfig>,
-    /// User and password.
+    /// User name and password.
     login: Option<(String, String)>,
 }
 
 impl Access {
-    /// With TLS if there is a PEM file of authorities. Blocks.
+    /// Enables TLS if `tls_ca`, a PEM file of CA certificates, is given. Performs blocking I/O.
     ///
     /// # Errors
-    /// When that file cannot be read or holds no certificate.
+    /// Fails if that file cannot be read or contains no certificate.
     pub fn new(tls_ca: Option<&Path>, login: Option<(String, String)>) -> Result<Self, SinkError> {
-        Ok(Self { tls: tls_ca.map(trusting).transpose()?, login })
+        Ok(Self { tls: tls_ca.map(tls_config_from_ca).transpose()?, login })
     }
 }
 
-fn trusting(file: &Path) -> Result<ClientConfig, SinkError> {
+fn tls_config_from_ca(file: &Path) -> Result<ClientConfig, SinkError> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_file_iter(file).map_err(failed)? {
         roots.add(certificate.map_err(failed)?).map_err(failed)?;
     }
     if roots.is_empty() {
-        return Err(failed("the file holds no certificate"));
+        return Err(failed("the file contains no certificate"));
     }
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder =

@@ -1,8 +1,8 @@
-//! Reads all shards of a zone from the store into one stream of batches.
+//! Reads all shards of a zone from the store and merges them into one stream of batches.
 //!
 //! A conversation that moves has changes in two logs. The reader of the new shard waits at
-//! `MovedIn` until the reader of the old one has passed `MovedOut`. Two readers never wait for each
-//! other: each `MovedOut` was committed before its `MovedIn`.
+//! `MovedIn` until the reader of the old shard has passed `MovedOut`. Readers cannot deadlock,
+//! because each `MovedOut` was committed before its `MovedIn`.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -25,46 +25,48 @@ use wire::{ConversationId, Position, ShardId, TenantId, ZoneId};
 use crate::cursors::Cursors;
 use crate::record::Record;
 
-/// Batches that wait for the sink. Full: no log is read.
+/// Maximum number of batches queued for the sink. While the queue is full, no log is read.
 const BATCHES_AHEAD_MAX: usize = 256;
-/// Conversations of a shard whose tenant is remembered. Full: the longest unused one is forgotten.
-const TENANTS_CACHED: NonZeroUsize = NonZeroUsize::new(16_384).expect("it is not 0");
+/// Capacity of each shard's LRU cache from conversation to tenant.
+const TENANTS_CACHED: NonZeroUsize = NonZeroUsize::new(16_384).expect("the value is non-zero");
 const LOOKUP_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
-/// A change that is not projected by then may be void after a failover: the log is read again.
+/// Maximum wait for a change to be projected. A failover may have discarded the change, so the log
+/// is read again after the timeout.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The records of one frame; often none.
+/// The records of one log frame. Often empty.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Batch {
     pub(crate) shard: ShardId,
-    /// The place behind the frame.
+    /// The position after the frame.
     pub(crate) cursor: Position,
     pub(crate) records: Vec<Record>,
 }
 
-/// Why the log cannot be read now. Nothing has changed.
+/// The reason why the log currently cannot be read. No state has changed.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct SourceError(pub String);
 
-/// Where an export gets the log of its zone.
+/// Provides the log of a zone to an export.
 #[async_trait]
 pub trait Source: Send + Sync {
-    /// Everything behind these cursors. The stream ends when the source is lost.
+    /// Streams all batches after the given cursors. The stream ends if the connection to the source
+    /// is lost.
     ///
     /// # Errors
-    /// When it cannot be reached.
+    /// Fails if the source is unreachable.
     async fn open(&self, from: &Cursors) -> Result<BoxStream<'static, Batch>, SourceError>;
 }
 
-/// The log of a zone in the store.
+/// A source that reads a zone's log from the store.
 #[derive(Clone)]
 pub struct ZoneLog {
     pub world: Arc<World>,
     pub zone: ZoneId,
-    /// The view of a region of the zone.
+    /// The store as seen from one of the zone's regions.
     pub store: Arc<dyn Store>,
-    /// A stream's tasks end with these, or when it is dropped.
+    /// The task group for the readers. They stop with the group, or when their stream is dropped.
     pub tasks: Tasks,
 }
 
@@ -72,7 +74,8 @@ pub struct ZoneLog {
 impl Source for ZoneLog {
     async fn open(&self, from: &Cursors) -> Result<BoxStream<'static, Batch>, SourceError> {
         let shards = self.world.all_shards().into_iter().filter(|shard| shard.zone == self.zone);
-        let sent: Sent = shards.map(|shard| (shard, watch::Sender::new(from.of(shard)))).collect();
+        let sent: SentCursors =
+            shards.map(|shard| (shard, watch::Sender::new(from.of(shard)))).collect();
         let (out, mut batches) = mpsc::channel(BATCHES_AHEAD_MAX);
         let log = self.clone();
         self.tasks.spawn_until_stop("export", async move {
@@ -90,20 +93,20 @@ impl Source for ZoneLog {
     }
 }
 
-/// For each shard, the cursor of its last batch in the stream.
-type Sent = BTreeMap<ShardId, watch::Sender<Position>>;
+/// For each shard, the cursor of the last batch sent to the stream.
+type SentCursors = BTreeMap<ShardId, watch::Sender<Position>>;
 
 struct Reader<'a> {
     log: &'a ZoneLog,
     shard: ShardId,
-    sent: &'a Sent,
+    sent: &'a SentCursors,
     tenants: LruCache<ConversationId, Option<TenantId>>,
 }
 
 impl Reader<'_> {
     async fn run(mut self, out: &mpsc::Sender<Batch>) {
         while let Err(error) = self.read(out).await {
-            tracing::warn!(shard = %self.shard, %error, "export is stuck, reading again from its cursor");
+            tracing::warn!(shard = %self.shard, %error, "export failed to read the shard, retrying from its cursor");
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     }
@@ -113,11 +116,13 @@ impl Reader<'_> {
         let from = *sent.borrow();
         let mut frames = follow(self.log.store.clone(), shard, Some(from), &self.log.tasks);
         while let Some(Followed { frame, cursor }) = frames.next().await {
-            // The cursors of two shards that are rebuilt stand still, so neither may wait.
+            // The cursor does not advance during a rebuild, so two shards being rebuilt would
+            // deadlock if they waited for each other.
             let is_rebuilt = cursor.slot != frame.slot.next();
             let mut records = Vec::new();
             for change in &frame.changes {
-                // The other kinds hold push tokens, webhook secrets and private settings.
+                // The other conversation kinds contain push tokens, webhook secrets and private
+                // settings.
                 if !change.conversation.kind.is_chat() {
                     continue;
                 }
@@ -141,17 +146,19 @@ impl Reader<'_> {
         let (at, _) = self.projected(moved_in.conversation, moved_in.ver - 1).await?;
         if let Some(sent) = self.sent.get(&from) {
             let has_passed = |sent: &Position| sent.epoch >= at.epoch && sent.slot > at.slot;
-            // The sender outlives this wait.
+            // Cannot fail, because the sender outlives this wait.
             let _ = sent.subscribe().wait_for(has_passed).await;
         }
         Ok(())
     }
 
-    /// None before the conversation is created: a direct one may begin with blocks.
+    /// Returns the tenant of a change, or `None` if the conversation has not been created yet. The
+    /// history of a direct conversation may start with blocks.
     async fn tenant_of(&mut self, change: &Change) -> Result<Option<TenantId>, SourceError> {
         let id = change.conversation;
         let mut tenant = created_for(change);
-        // While it was away, another shard may have created it.
+        // Bypass the cache for `MovedIn`: the conversation may have been created while it was in
+        // another shard.
         if tenant.is_none()
             && !matches!(change.event, Event::MovedIn(_))
             && let Some(known) = self.tenants.get(&id)
@@ -168,7 +175,7 @@ impl Reader<'_> {
         Ok(tenant)
     }
 
-    /// Waits for the projection of a change, and returns it with its place in the log.
+    /// Waits until a change is projected and returns it with its position in the log.
     async fn projected(
         &self,
         id: ConversationId,

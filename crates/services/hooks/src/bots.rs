@@ -1,16 +1,17 @@
-//! The list of a tenant's bots. Edges sign a bot's token, and take it only while the bot is listed.
+//! The list of a tenant's bots. Edges sign a bot's token and accept it only while the bot is
+//! listed.
 //!
-//! An id is never used twice, so the token of a deleted bot never becomes valid again.
+//! Ids are never reused, so the token of a deleted bot never becomes valid again.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use service::{Call, Reply, Site, Table};
+use service::{Call, Reply, ServiceContext, Table};
 use tasks::clock::unix_ms;
 use wire::command::{Actor, Refusal, UserCommand};
 use wire::person::ProfileChange;
 use wire::{ErrorCode, TenantId, UserId};
 
-use crate::names::{self, Name, Named};
+use crate::names::{self, Name, NameRequest};
 use crate::outgoing::Outgoing;
 use crate::{ADMIN, audit, not_found};
 
@@ -42,68 +43,77 @@ fn describe_token(schema: &mut schemars::Schema) {
 }
 
 /// `POST /v1/bots`. The edge adds the token to the reply.
-pub(crate) async fn create(site: &Site, mut call: Call) -> Result<Reply, Refusal> {
+pub(crate) async fn create(context: &ServiceContext, mut call: Call) -> Result<Reply, Refusal> {
     call.require(ADMIN)?;
-    let (admin, name) = (call.actor()?, call.json::<Named>().await?.checked()?);
+    let (admin, name) = (call.actor()?, call.json::<NameRequest>().await?.checked()?);
     let user_id = format!("{}{}", UserId::BOT_PREFIX, names::random::<8>());
-    let user_id = UserId::new(user_id).expect("it is short hex");
-    let stream = site.world.user_stream_id(&admin.tenant, &user_id);
-    // Either command makes the bot a known user, whom others may add to conversations.
+    let user_id = UserId::new(user_id).expect("a short hex id is valid");
+    let stream = context.world.user_stream_id(&admin.tenant, &user_id);
+    // Either command registers the bot as a known user, so that others can add it to conversations.
     let command = name.as_ref().map_or(UserCommand::Register, |name| {
         let display_name = Some(name.as_str().into());
         UserCommand::ChangeProfile(ProfileChange { display_name, ..ProfileChange::default() })
     });
     let actor = Actor { tenant: admin.tenant.clone(), user: user_id.clone(), device: None };
-    site.command(stream.ok_or_else(|| not_found("tenant"))?, actor, command).await?;
+    context.command(stream.ok_or_else(|| not_found("tenant"))?, actor, command).await?;
     let bot = Bot { user_id, name, created_by: admin.user.clone(), created_ms: unix_ms() };
-    table(site, &admin.tenant).put(bot.user_id.as_str(), &bot).await?;
-    audit(site, &admin, "bot.create", json!({"user_id": bot.user_id})).await;
+    table(context, &admin.tenant).put(bot.user_id.as_str(), &bot).await?;
+    audit(context, &admin, "bot.create", json!({"user_id": bot.user_id})).await;
     Ok(Reply::json(201, &bot))
 }
 
 /// `GET /v1/bots`
-pub(crate) async fn list(site: &Site, call: Call) -> Result<Reply, Refusal> {
+pub(crate) async fn list(context: &ServiceContext, call: Call) -> Result<Reply, Refusal> {
     call.require(ADMIN)?;
-    let bots = table(site, &call.head.tenant).list::<Bot>("").await?;
+    let bots = table(context, &call.head.tenant).list::<Bot>("").await?;
     let bots: Vec<Bot> = bots.into_iter().map(|(_, bot)| bot).collect();
     Ok(Reply::json(200, &BotList { bots }))
 }
 
 /// `DELETE /v1/bots/{user}`
-pub(crate) async fn delete(site: &Site, outgoing: &Outgoing, call: Call) -> Result<Reply, Refusal> {
+pub(crate) async fn delete(
+    context: &ServiceContext,
+    outgoing: &Outgoing,
+    call: Call,
+) -> Result<Reply, Refusal> {
     call.require(ADMIN)?;
     let admin = call.actor()?;
     let bot = UserId::new(call.path(0)?).ok().filter(UserId::is_bot);
     let bot = bot.ok_or_else(|| not_found("bot"))?;
-    let was_listed = is_listed(site, &admin.tenant, &bot).await?;
+    let was_listed = is_listed(context, &admin.tenant, &bot).await?;
     if was_listed {
-        table(site, &admin.tenant).delete(bot.as_str()).await?;
-        audit(site, &admin, "bot.delete", json!({"user_id": bot})).await;
+        table(context, &admin.tenant).delete(bot.as_str()).await?;
+        audit(context, &admin, "bot.delete", json!({"user_id": bot})).await;
     }
-    // In any case: an earlier request may have failed between the two steps.
+    // Do this even if the bot was not listed: an earlier request may have failed between the two
+    // steps.
     outgoing.unsubscribe_user(&admin.tenant, &bot).await?;
     was_listed.then(Reply::empty).ok_or_else(|| not_found("bot"))
 }
 
-/// Answers an edge that asks about the bot in the path. No route leads here.
-pub(crate) async fn confirm(site: &Site, call: Call) -> Result<Reply, Refusal> {
+/// Confirms to an edge that the bot in the path still exists. This operation has no public route.
+pub(crate) async fn confirm(context: &ServiceContext, call: Call) -> Result<Reply, Refusal> {
     let user = UserId::new(call.path(0)?).map_err(|_| not_found("bot"))?;
     let bot = Actor { tenant: call.head.tenant, user, device: None };
-    check(site, &bot).await.map(|()| Reply::empty())
+    check(context, &bot).await.map(|()| Reply::empty())
 }
 
-/// `unauthenticated` for a bot that was deleted.
-pub(crate) async fn check(site: &Site, actor: &Actor) -> Result<(), Refusal> {
-    if actor.user.is_bot() && !is_listed(site, &actor.tenant, &actor.user).await? {
+/// Returns `unauthenticated` if the actor is a deleted bot.
+pub(crate) async fn check(context: &ServiceContext, actor: &Actor) -> Result<(), Refusal> {
+    if actor.user.is_bot() && !is_listed(context, &actor.tenant, &actor.user).await? {
         return Err(Refusal::new(ErrorCode::Unauthenticated, "this bot was deleted"));
     }
     Ok(())
 }
 
-async fn is_listed(site: &Site, tenant: &TenantId, bot: &UserId) -> Result<bool, Refusal> {
-    Ok(table(site, tenant).get::<Bot>(bot.as_str()).await?.is_some())
+async fn is_listed(
+    context: &ServiceContext,
+    tenant: &TenantId,
+    bot: &UserId,
+) -> Result<bool, Refusal> {
+    Ok(table(context, tenant).get::<Bot>(bot.as_str()).await?.is_some())
 }
 
-fn table(site: &Site, tenant: &TenantId) -> Table {
-    site.table(tenant, "hooks/bots")
+fn table(context: &ServiceContext, tenant: &TenantId) -> Table {
+    context.table(tenant, "hooks/bots")
 }

@@ -1,18 +1,18 @@
 //! Incoming webhooks: a POST to a secret URL becomes a message in a group or channel.
 //!
-//! The URL is shown once; only its hash is stored. Each post reads the hook anew, so a deleted hook
-//! is refused everywhere at once.
+//! The URL is shown only once, and only its hash is stored. Each post reads the hook from its
+//! table, so deleting a hook takes effect immediately on all nodes.
 
 mod body;
 mod rate;
 mod slack;
 
 use std::num::NonZeroU32;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use service::{Call, Reply, Site, Table};
+use service::{Call, Reply, ServiceContext, Table};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::change::Role;
@@ -21,7 +21,7 @@ use wire::command::{Actor, Answer, Draft, MeshCommand, Query, Refusal};
 use wire::service::{locate, locator};
 use wire::{ClientMsgId, ConversationId, ErrorCode, MessageId, TenantId, UserId};
 
-use crate::names::{self, Name, Named};
+use crate::names::{self, Name, NameRequest};
 use crate::suspended::Suspended;
 use crate::{audit, bad_request, not_found, over_quota, unexpected_answer};
 use body::Post;
@@ -30,12 +30,12 @@ use rate::Rates;
 const HOOKS_PER_CONVERSATION: usize = 20;
 
 pub(crate) struct Incoming {
-    site: Site,
+    context: ServiceContext,
     suspended: Suspended,
     rates: Mutex<Rates>,
 }
 
-/// A table entry lists those of one conversation.
+/// An incoming webhook. One table entry lists all hooks of a conversation.
 #[derive(Clone, Serialize, Deserialize)]
 struct Hook {
     id: String,
@@ -70,9 +70,9 @@ pub(crate) struct HookList {
 }
 
 impl Hook {
-    /// The sender of its messages.
+    /// Returns the user id under which the hook's messages are sent.
     fn user(&self) -> UserId {
-        UserId::new(format!("{}{}", UserId::HOOK_PREFIX, self.id)).expect("its id is short hex")
+        UserId::new(format!("{}{}", UserId::HOOK_PREFIX, self.id)).expect("a short hex id is valid")
     }
 
     fn view(&self) -> HookView {
@@ -88,14 +88,14 @@ impl Hook {
 }
 
 impl Incoming {
-    pub(crate) fn new(site: Site, posts_per_minute: NonZeroU32) -> Self {
-        let suspended = Suspended::new(site.clone());
-        Self { site, suspended, rates: Mutex::new(Rates::new(posts_per_minute.get())) }
+    pub(crate) fn new(context: ServiceContext, posts_per_minute: NonZeroU32) -> Self {
+        let suspended = Suspended::new(context.clone());
+        Self { context, suspended, rates: Mutex::new(Rates::new(posts_per_minute.get())) }
     }
 
     /// `POST /v1/conversations/{id}/hooks`
     pub(crate) async fn create(&self, mut call: Call) -> Result<Reply, Refusal> {
-        let name = call.json::<Named>().await?.checked()?;
+        let name = call.json::<NameRequest>().await?.checked()?;
         let actor = call.actor()?;
         let conversation = self.administered(&actor, call.path(0)?).await?;
         let rest = format!("{conversation}.{}", names::random::<24>());
@@ -111,14 +111,14 @@ impl Incoming {
             let mut hooks = hooks.unwrap_or_default();
             hooks.retain(|other| other.id != hook.id);
             if hooks.len() >= HOOKS_PER_CONVERSATION {
-                return Err(over_quota(HOOKS_PER_CONVERSATION, "hooks in a conversation"));
+                return Err(over_quota(HOOKS_PER_CONVERSATION, "hooks per conversation"));
             }
             hooks.push(hook.clone());
             Ok(Some(hooks))
         };
         self.table(&actor.tenant, conversation).update(&conversation.to_string(), add).await?;
         let detail = json!({"conversation_id": conversation, "hook_id": hook.id});
-        audit(&self.site, &actor, "hook.create", detail).await;
+        audit(&self.context, &actor, "hook.create", detail).await;
         let url = Some(format!("{}/v1/hooks/{secret}", call.head.public_url));
         Ok(Reply::json(201, &HookView { url, ..hook.view() }))
     }
@@ -143,7 +143,7 @@ impl Incoming {
         };
         self.table(&actor.tenant, conversation).update(&conversation.to_string(), remove).await?;
         let detail = json!({"conversation_id": conversation, "hook_id": id});
-        audit(&self.site, &actor, "hook.delete", detail).await;
+        audit(&self.context, &actor, "hook.delete", detail).await;
         Ok(Reply::empty())
     }
 
@@ -154,17 +154,17 @@ impl Incoming {
         let body = call.bytes().await?;
         let post = Post::parse(&body, call.header("idempotency-key"))?;
         let id = post.client_msg_id.unwrap_or_else(|| {
-            ClientMsgId::new(names::random::<16>()).expect("32 hex digits are an id")
+            ClientMsgId::new(names::random::<16>()).expect("32 hex digits are a valid id")
         });
         let actor = Actor { tenant, user: hook.user(), device: post.username.or(hook.name) };
         let message_id = MessageId::derive(&conversation, &actor.user, &id).to_string();
         let command = MeshCommand::Post(Draft::text(id, post.text));
-        let Answer::Ack(ack) = self.site.command(conversation, actor, command).await? else {
+        let Answer::Ack(ack) = self.context.command(conversation, actor, command).await? else {
             return Err(unexpected_answer());
         };
         metrics::counter!("hearth_hooks_posts_total").increment(1);
         Ok(if post.is_foreign {
-            // Slack's clients compare the answer with this word.
+            // Slack clients expect exactly this response body.
             Reply::stream(200, service::body("ok")).header("content-type", "text/plain")
         } else {
             let durability = conversation.shard.durability;
@@ -172,7 +172,7 @@ impl Incoming {
         })
     }
 
-    /// Finds the hook of a secret, and counts the post.
+    /// Looks up the hook for a secret and counts the post against its rate limit.
     async fn admit(
         &self,
         tenant: &TenantId,
@@ -180,9 +180,10 @@ impl Incoming {
     ) -> Result<(ConversationId, Hook), Refusal> {
         let (_, _, rest) = locate(secret).ok_or_else(|| not_found("hook"))?;
         let (id, _) = rest.split_once('.').unwrap_or_default();
-        let conversation = self.site.conversation(tenant, id).map_err(|_| not_found("hook"))?;
+        let conversation = self.context.conversation(tenant, id).map_err(|_| not_found("hook"))?;
         let hash = names::hash(rest);
-        // A flood costs no reads. Wrong secrets are not counted: they would evict the right ones.
+        // Check the rate limit first, so that a flood causes no reads. Invalid secrets are not
+        // counted, because they would evict the counters of valid ones.
         self.rates().check(&hash, Instant::now())?;
         let hooks = self.hooks(tenant, conversation).await?;
         let hook = hooks.into_iter().find(|hook| hook.secret_hash == hash);
@@ -190,18 +191,18 @@ impl Incoming {
         self.rates().take(&hash, Instant::now())?;
         let suspended = self.suspended.users(tenant).await?;
         if suspended.contains(&hook.user()) || suspended.contains(&hook.created_by) {
-            return Err(Refusal::new(ErrorCode::Forbidden, "the hook or its maker is suspended"));
+            return Err(Refusal::new(ErrorCode::Forbidden, "the hook or its creator is suspended"));
         }
         Ok((conversation, hook))
     }
 
-    /// The group or channel with this id, if the actor is an admin or owner there.
+    /// Returns the group or channel with this id if the actor is one of its admins or its owner.
     async fn administered(&self, actor: &Actor, id: &str) -> Result<ConversationId, Refusal> {
-        let conversation = self.site.conversation(&actor.tenant, id)?;
+        let conversation = self.context.conversation(&actor.tenant, id)?;
         let mut members_after = None;
         let role = loop {
             let query = Query::View { members_after };
-            let answer = self.site.query(conversation, Some(actor.clone()), query).await?;
+            let answer = self.context.query(conversation, Some(actor.clone()), query).await?;
             let Answer::View { view, .. } = answer else { return Err(unexpected_answer()) };
             let own = view.members.iter().find(|member| member.user_id == actor.user);
             if own.is_some() || view.members_next.is_none() {
@@ -209,12 +210,15 @@ impl Incoming {
             }
             members_after = view.members_next;
         };
-        // A hook would get around a block.
+        // A hook in a direct conversation could bypass a block.
         if !conversation.kind.has_roles() {
-            return Err(bad_request("a direct conversation has no hooks"));
+            return Err(bad_request("a direct conversation cannot have hooks"));
         }
         if role < Some(Role::Admin) {
-            return Err(Refusal::new(ErrorCode::Forbidden, "only admins and owners manage hooks"));
+            return Err(Refusal::new(
+                ErrorCode::Forbidden,
+                "only admins and owners can manage hooks",
+            ));
         }
         Ok(conversation)
     }
@@ -223,12 +227,13 @@ impl Incoming {
         Ok(self.table(tenant, of).get(&of.to_string()).await?.unwrap_or_default())
     }
 
-    /// One of 16, so that guessed URLs cannot make owners load tables without bound.
+    /// Returns the table for a conversation's hooks. There are only 16 such tables, so that guessed
+    /// URLs cannot make shard owners load an unbounded number of tables.
     fn table(&self, tenant: &TenantId, conversation: ConversationId) -> Table {
-        self.site.table(tenant, &format!("hooks/incoming/{:x}", conversation.unique[15] % 16))
+        self.context.table(tenant, &format!("hooks/incoming/{:x}", conversation.unique[15] % 16))
     }
 
     fn rates(&self) -> MutexGuard<'_, Rates> {
-        self.rates.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rates.lock()
     }
 }

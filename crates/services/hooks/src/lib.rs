@@ -1,12 +1,13 @@
-//! How other programs speak and listen: webhooks and bots. See `docs/hooks.md`.
+//! Webhooks and bots, through which external programs send and receive messages. See
+//! `docs/guides/hooks.md`.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | `incoming` | a POST to a secret URL becomes a message |
-//! | `outgoing` | a committed change becomes a signed POST to a subscriber |
-//! | `bots` | users whose tokens the mesh itself signs |
+//! | `incoming` | turns a POST to a secret URL into a message |
+//! | `outgoing` | turns a committed change into a signed POST to a subscriber |
+//! | `bots` | users whose tokens are signed by the mesh itself |
 //!
-//! No receiver ever holds up a shard's cursor. URLs, secrets and bodies are never logged.
+//! A webhook receiver never blocks a shard's cursor. URLs, secrets and bodies are never logged.
 
 mod bots;
 mod incoming;
@@ -18,14 +19,14 @@ use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use service::{Call, Handler, Reply, Service, Site, StartError};
+use service::{Call, Handler, Reply, Service, ServiceContext, StartError};
 use wire::ErrorCode;
 use wire::command::{Actor, Refusal};
 
 use incoming::Incoming;
 use outgoing::{Dispatcher, Outgoing};
 
-/// The role that manages bots and subscriptions to a whole tenant.
+/// The role required to manage bots and tenant-wide subscriptions.
 const ADMIN: &[&str] = &["tenant_admin"];
 
 config::section! {
@@ -47,7 +48,7 @@ pub fn add_schemas(
     requests: &mut schemars::SchemaGenerator,
     responses: &mut schemars::SchemaGenerator,
 ) {
-    requests.subschema_for::<names::Named>();
+    requests.subschema_for::<names::NameRequest>();
     requests.subschema_for::<outgoing::api::Request>();
     responses.subschema_for::<bots::BotList>();
     responses.subschema_for::<incoming::HookList>();
@@ -59,16 +60,16 @@ pub fn add_schemas(
 /// Starts the service.
 ///
 /// # Errors
-/// Never: every config that parses is valid.
-pub async fn start(site: Site, config: Config) -> Result<Service, StartError> {
-    let incoming = Incoming::new(site.clone(), config.posts_per_minute);
-    let outgoing = Arc::new(Outgoing::new(site.clone(), &config));
-    let hooks = Hooks { site, incoming, outgoing: outgoing.clone() };
+/// Never fails, because every configuration that parses is valid.
+pub async fn start(context: ServiceContext, config: Config) -> Result<Service, StartError> {
+    let incoming = Incoming::new(context.clone(), config.posts_per_minute);
+    let outgoing = Arc::new(Outgoing::new(context.clone(), &config));
+    let hooks = Hooks { context, incoming, outgoing: outgoing.clone() };
     Ok(Service::new().consumer(move || Dispatcher::new(outgoing.clone())).handler(hooks))
 }
 
 struct Hooks {
-    site: Site,
+    context: ServiceContext,
     incoming: Incoming,
     outgoing: Arc<Outgoing>,
 }
@@ -86,19 +87,20 @@ impl Handler for Hooks {
             "unsubscribe" => self.outgoing.unsubscribe(call).await,
             "test" => self.outgoing.test(call).await,
             "dead_letters" => self.outgoing.dead_letters(call).await,
-            "create_bot" => bots::create(&self.site, call).await,
-            "bots" => bots::list(&self.site, call).await,
-            "delete_bot" => bots::delete(&self.site, &self.outgoing, call).await,
-            "check_bot" => bots::confirm(&self.site, call).await,
+            "create_bot" => bots::create(&self.context, call).await,
+            "bots" => bots::list(&self.context, call).await,
+            "delete_bot" => bots::delete(&self.context, &self.outgoing, call).await,
+            "check_bot" => bots::confirm(&self.context, call).await,
             _ => Err(call.unknown()),
         }
     }
 }
 
-/// Records what is already done. A failure must not swallow a reply whose secret is shown once.
-async fn audit(site: &Site, by: &Actor, action: &str, detail: serde_json::Value) {
-    if let Err(refusal) = service::audit::record(site, by, action, detail).await {
-        tracing::error!(tenant = %by.tenant, action, %refusal, "audit entry lost, the action stands");
+/// Writes an audit entry for a completed action. A failure is only logged, because the reply may
+/// contain a secret that is shown only once.
+async fn audit(context: &ServiceContext, by: &Actor, action: &str, detail: serde_json::Value) {
+    if let Err(refusal) = service::audit::record(context, by, action, detail).await {
+        tracing::error!(tenant = %by.tenant, action, %refusal, "failed to write the audit entry, the action was applied");
     }
 }
 
@@ -115,5 +117,5 @@ fn over_quota(most: usize, what: &str) -> Refusal {
 }
 
 fn unexpected_answer() -> Refusal {
-    Refusal::new(ErrorCode::Internal, "the owner gave an answer of another kind")
+    Refusal::new(ErrorCode::Internal, "unexpected response type from the shard owner")
 }

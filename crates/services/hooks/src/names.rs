@@ -1,4 +1,4 @@
-//! Random ids, digests, and the names that admins give to hooks and bots.
+//! Random ids, hashes, and the names that admins give to hooks and bots.
 
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
@@ -8,17 +8,17 @@ use wire::command::Refusal;
 
 use crate::bad_request;
 
-/// `BYTES` from a cryptographic generator, in hex.
+/// Returns `BYTES` cryptographically secure random bytes as hex.
 pub(crate) fn random<const BYTES: usize>() -> String {
     HEXLOWER.encode(&rand::random::<[u8; BYTES]>())
 }
 
-/// The first 128 bits of SHA-256, in hex.
+/// Returns the first 128 bits of the SHA-256 hash as hex.
 pub(crate) fn hash(text: &str) -> String {
     HEXLOWER.encode(&digest(&SHA256, text.as_bytes()).as_ref()[..16])
 }
 
-/// A name for people. It follows the rules of the field in which a message carries it.
+/// A display name. Messages carry it in their device field, so it follows the rules for device ids.
 pub(crate) type Name = DeviceId;
 
 pub(crate) fn name(field: &str, text: &str) -> Result<Name, Refusal> {
@@ -28,14 +28,14 @@ pub(crate) fn name(field: &str, text: &str) -> Result<Name, Refusal> {
 /// Request body for creating an incoming webhook or a bot.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub(crate) struct Named {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Named"))]
+pub(crate) struct NameRequest {
     /// A webhook's default `username`, or a bot's display name.
     #[cfg_attr(feature = "schema", schemars(length(min = 1, max = wire::limits::NAME_BYTES)))]
     name: Option<String>,
 }
 
-impl Named {
+impl NameRequest {
     pub(crate) fn checked(self) -> Result<Option<Name>, Refusal> {
         self.name.map(|text| name("name", &text)).transpose()
     }

@@ -1,9 +1,10 @@
-//! Outgoing webhooks: committed changes become signed POSTs, at least once and in order.
+//! Outgoing webhooks: committed changes are delivered as signed POSTs, at least once and in order.
 //!
-//! The [`dispatcher`] matches a shard's log against the [`subscriptions`]. For each subscription and
-//! conversation with events it starts a [`delivery`], which first stores its [`cursor`]. From then on
-//! the shard's cursor may pass: the delivery reads the conversation's changes itself. It posts each
-//! [`event`] with a [`signature`] until [`retry`] calls it done, or one of the [`dead_letters`].
+//! The [`dispatcher`] matches a shard's log against the [`subscriptions`]. For each subscription
+//! and conversation with events, it starts a [`delivery`], which first stores its own [`cursor`].
+//! The shard's cursor may then advance, because the delivery reads the conversation's changes
+//! itself. It posts each [`event`] with a [`signature`] until the [`retry`] policy considers it
+//! delivered or adds it to the [`dead_letters`].
 
 pub(crate) mod api;
 mod cursor;
@@ -19,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use service::{Chosen, EgressError, Site};
+use service::{Chosen, EgressError, ServiceContext};
 use tasks::Backoff;
 use tasks::clock::unix_time;
 use tokio::sync::Semaphore;
@@ -32,14 +33,15 @@ pub(crate) use dispatcher::Dispatcher;
 use retry::{Attempt, Policy};
 use subscriptions::{Subscription, Subscriptions};
 
-/// Changes that a node holds as they were committed. Further ones are sent as history has them.
+/// Maximum number of changes that a node buffers in their original form. Further changes are
+/// delivered as they appear in history.
 const ORIGINALS_MAX: usize = 1_024;
-/// Pauses while the mesh does not answer.
+/// Backoff for retrying requests to the mesh.
 const MESH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 
-/// What the routes, dispatchers and deliveries of one node share.
+/// State shared by the API handlers, dispatchers and deliveries of one node.
 pub(crate) struct Outgoing {
-    site: Site,
+    context: ServiceContext,
     policy: Policy,
     suspended: Suspended,
     subscriptions: Subscriptions,
@@ -47,21 +49,25 @@ pub(crate) struct Outgoing {
 }
 
 impl Outgoing {
-    pub(crate) fn new(site: Site, config: &Config) -> Self {
+    pub(crate) fn new(context: ServiceContext, config: &Config) -> Self {
         Self {
             policy: Policy::new(config),
-            suspended: Suspended::new(site.clone()),
-            subscriptions: Subscriptions::new(site.clone()),
+            suspended: Suspended::new(context.clone()),
+            subscriptions: Subscriptions::new(context.clone()),
             originals: Arc::new(Semaphore::new(ORIGINALS_MAX)),
-            site,
+            context,
         }
     }
 
     fn zone(&self, tenant: &TenantId) -> Result<ZoneId, Refusal> {
-        self.site.world.tenancy(tenant).map(|tenant| tenant.zone).ok_or_else(|| not_found("tenant"))
+        self.context
+            .world
+            .tenancy(tenant)
+            .map(|tenant| tenant.zone)
+            .ok_or_else(|| not_found("tenant"))
     }
 
-    /// Posts a body once. The body of the answer is shown to nobody.
+    /// Makes one delivery attempt. The response body is never exposed.
     async fn attempt(&self, zone: ZoneId, to: &Subscription, id: &str, body: String) -> Attempt {
         let now_s = unix_time().as_secs();
         let request = http::Request::post(&to.url)
@@ -71,7 +77,7 @@ impl Outgoing {
             .header("webhook-signature", to.secret.sign(id, now_s, &body))
             .body(Bytes::from(body));
         let Ok(request) = request else { return Attempt::Forbidden };
-        match self.site.egress.send(zone, Chosen::ByUser, request).await {
+        match self.context.egress.send(zone, Chosen::ByUser, request).await {
             Ok(response) => Attempt::Answered {
                 status: response.status().as_u16(),
                 retry_after: service::retry_after(response.headers()),
@@ -82,8 +88,8 @@ impl Outgoing {
     }
 }
 
-/// Repeats a request to the mesh until its answer is final.
-async fn until_answered<T, F>(request: impl FnMut() -> F) -> Result<T, Refusal>
+/// Retries a request to the mesh until it succeeds or fails with a non-retryable error.
+async fn retry_until_final<T, F>(request: impl FnMut() -> F) -> Result<T, Refusal>
 where
     F: Future<Output = Result<T, Refusal>>,
 {

@@ -1,7 +1,9 @@
-//! Who may read a file: its owner, and whoever can see a message or an avatar with it.
+//! Read access to a file. Its owner may read it, as may any user who can see a message or an avatar
+//! that uses it.
 //!
-//! The conversation answers in the reader's name. So a commit grants access at once, a deletion or
-//! a removal ends it at once, and a failed send grants nothing.
+//! The conversation is queried on behalf of the reader. A commit therefore grants access
+//! immediately, deleting the message or removing the member revokes it immediately, and a failed
+//! send grants nothing.
 
 use futures_util::{StreamExt as _, stream};
 use wire::change::{Recorded, Setting};
@@ -12,12 +14,12 @@ use wire::{ConversationId, ErrorCode};
 use crate::record::{Record, Reference};
 use crate::shared::{File, not_found};
 
-const QUERIES_AT_ONCE: usize = 8;
-/// Pages of history in which the message of a pending send is looked for.
+const CONCURRENT_QUERIES_MAX: usize = 8;
+/// Maximum number of history pages searched for the message of a pending send.
 const PAGES_MAX: usize = 10;
 
 /// # Errors
-/// `not_found`, or a retryable refusal when a conversation that might grant access does not answer.
+/// `not_found`, or a retryable error if a conversation that might grant access does not respond.
 pub(crate) async fn readable(file: &File, reader: &Actor) -> Result<Record, Refusal> {
     let record = file.record().await?.ok_or_else(not_found)?;
     if record.owner == reader.user {
@@ -26,8 +28,8 @@ pub(crate) async fn readable(file: &File, reader: &Actor) -> Result<Record, Refu
     record.content().ok_or_else(not_found)?;
     let references: Vec<Reference> = record.references.values().copied().collect();
     let mut answers = stream::iter(references)
-        .map(|reference| shows(file, reference, Some(reader.clone())))
-        .buffer_unordered(QUERIES_AT_ONCE);
+        .map(|reference| is_visible(file, reference, Some(reader.clone())))
+        .buffer_unordered(CONCURRENT_QUERIES_MAX);
     let mut refusal = not_found();
     while let Some(answer) = answers.next().await {
         match answer {
@@ -39,20 +41,22 @@ pub(crate) async fn readable(file: &File, reader: &Actor) -> Result<Record, Refu
     if is_owners_avatar(file, &record).await? { Ok(record) } else { Err(refusal) }
 }
 
-/// Only the owner's own profile counts. Otherwise anybody who knows an id could publish the file.
+/// Returns whether the file is its owner's avatar. Other users' profiles are ignored, because
+/// otherwise any user who knows the id could publish the file.
 pub(crate) async fn is_owners_avatar(file: &File, record: &Record) -> Result<bool, Refusal> {
     let user = record.owner.clone();
     let stream =
-        file.shared.site.world.user_stream_id(&file.tenant, &user).ok_or_else(not_found)?;
+        file.shared.context.world.user_stream_id(&file.tenant, &user).ok_or_else(not_found)?;
     let actor = Actor { tenant: file.tenant.clone(), user: user.clone(), device: None };
-    let answer = ask(file, stream, Some(actor), Query::Person { user }).await?;
+    let answer = query_as_reader(file, stream, Some(actor), Query::Person { user }).await?;
     Ok(
         matches!(answer, Some(Answer::Person(it)) if it.profile.avatar_media_id == file.id.to_string()),
     )
 }
 
-/// Whether the reader sees the file there now. No reader: whether anybody does.
-pub(crate) async fn shows(
+/// Returns whether `reader` can currently see the file through this reference. Without a reader,
+/// returns whether the file is still used there.
+pub(crate) async fn is_visible(
     file: &File,
     reference: Reference,
     reader: Option<Actor>,
@@ -66,14 +70,15 @@ pub(crate) async fn shows(
         }
         Reference::Avatar { conversation } => {
             let answer =
-                ask(file, conversation, reader, Query::View { members_after: None }).await?;
+                query_as_reader(file, conversation, reader, Query::View { members_after: None })
+                    .await?;
             let avatar = Setting::AvatarMediaId(file.id.to_string().into());
             Ok(matches!(answer, Some(Answer::View { view, .. }) if view.settings.contains(&avatar)))
         }
     }
 }
 
-/// Looks for the file in pages of these sizes.
+/// Searches history for the file, in pages of the given sizes.
 async fn in_history(
     file: &File,
     conversation: ConversationId,
@@ -84,7 +89,7 @@ async fn in_history(
     let id = file.id.to_string();
     for &limit in pages {
         let query = Query::History { before: None, after: Some(after_seq), limit, notes: false };
-        let answer = ask(file, conversation, reader.clone(), query).await?;
+        let answer = query_as_reader(file, conversation, reader.clone(), query).await?;
         let Some(Answer::History { messages, has_more, .. }) = answer else { break };
         for message in messages.iter().filter_map(|change: &Recorded| change.event.message()) {
             if message.draft.attachments.iter().any(|attachment| attachment.media_id == id) {
@@ -99,14 +104,15 @@ async fn in_history(
     Ok(false)
 }
 
-/// None: the conversation is closed to the reader.
-async fn ask(
+/// Queries the conversation on behalf of `reader`. Returns `None` if the reader has no access to
+/// it.
+async fn query_as_reader(
     file: &File,
     conversation: ConversationId,
     reader: Option<Actor>,
     query: Query,
 ) -> Result<Option<Answer>, Refusal> {
-    match file.shared.site.query(conversation, reader, query).await {
+    match file.shared.context.query(conversation, reader, query).await {
         Err(Refusal { code: ErrorCode::NotFound | ErrorCode::NotAMember, .. }) => Ok(None),
         answer => answer.map(Some),
     }

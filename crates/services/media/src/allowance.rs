@@ -1,7 +1,7 @@
-//! What each user of a tenant has announced at this node today. Pure.
+//! Daily upload limits per user, counted on each node for each tenant. Performs no I/O.
 //!
-//! An announcement takes quota and a table's key before any byte arrives. Without this limit one user
-//! could use up both for the whole tenant.
+//! Creating an upload consumes quota and a table key before any data arrives. Without this limit,
+//! one user could exhaust both for the whole tenant.
 
 use std::collections::HashMap;
 
@@ -14,12 +14,12 @@ use crate::id::DAY_MS;
 #[derive(Default)]
 pub(crate) struct Allowances {
     day: u64,
-    /// Files and bytes. Each new day empties it.
+    /// Number of files and bytes per user. Cleared at the start of each day.
     used: HashMap<UserId, (u32, u64)>,
 }
 
 impl Allowances {
-    /// Counts one file, or answers `quota_exceeded`.
+    /// Counts one file, or returns `quota_exceeded`.
     pub(crate) fn take(
         &mut self,
         user: &UserId,
@@ -33,14 +33,16 @@ impl Allowances {
         let (files_max, bytes_max) = (config.user_files_per_day, config.user_bytes_per_day);
         let (files, used) = self.used.entry(user.clone()).or_default();
         if *files >= files_max || bytes > bytes_max.saturating_sub(*used) {
-            let message = format!("a user uploads {files_max} files and {bytes_max} bytes a day");
+            let message = format!(
+                "a user may upload at most {files_max} files and {bytes_max} bytes per day"
+            );
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
         (*files, *used) = (*files + 1, *used + bytes);
         Ok(())
     }
 
-    /// For an announcement that failed.
+    /// Reverses [`Self::take`] for an upload that could not be created.
     pub(crate) fn refund(&mut self, user: &UserId, bytes: u64) {
         if let Some((files, used)) = self.used.get_mut(user) {
             (*files, *used) = (files.saturating_sub(1), used.saturating_sub(bytes));
@@ -53,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_and_bytes_count_by_user_and_day() {
+    fn files_and_bytes_are_counted_per_user_and_day() {
         let config = Config { user_files_per_day: 2, user_bytes_per_day: 10, ..Config::default() };
         let [ann, eve] = ["ann", "eve"].map(|name| UserId::new(name).unwrap());
         let mut all = Allowances::default();

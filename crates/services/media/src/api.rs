@@ -1,4 +1,5 @@
-//! The calls that the edge forwards. A call that needs another region's folder goes on to it.
+//! Handles the media calls that edges forward. A call that needs another region's local folder is
+//! forwarded to that region.
 
 mod attach;
 mod blobs;
@@ -26,7 +27,7 @@ impl Handler for Api {
             "create" => uploads::create(shared, call).await,
             "resume" | "complete" if !file(&call)?.is_reachable() => {
                 call.head.region = Some(file(&call)?.id.region());
-                shared.site.call(call.head, call.body).await
+                shared.context.call(call.head, call.body).await
             }
             "resume" => uploads::resume(file(&call)?, call).await,
             "complete" => uploads::complete(file(&call)?, call).await,

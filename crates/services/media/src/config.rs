@@ -1,4 +1,4 @@
-//! The section `[media]` of `services.toml`.
+//! The `[media]` section of `services.toml`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -59,9 +59,10 @@ impl Config {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(tag = "kind", rename_all = "lowercase", deny_unknown_fields)]
 pub enum ScannerConfig {
-    /// Gets each file over TCP, by `INSTREAM`.
+    /// A clamd server, which receives each file over TCP with the `INSTREAM` command.
     Clamd { host: String, port: u16 },
-    /// Gets each file as the body of a `POST`, and answers `{"clean": true}` or `false`.
+    /// An HTTP endpoint that receives each file as the body of a `POST` and responds with
+    /// `{"clean": true}` or `{"clean": false}`.
     Http { url: String },
 }
 
@@ -82,7 +83,7 @@ config::section! {
     }
 }
 
-/// Without the options, which may hold secrets.
+/// Omits the options, which may contain secrets.
 impl fmt::Debug for BucketConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the bucket of zone \"{}\" in region \"{}\"", self.zone, self.region)

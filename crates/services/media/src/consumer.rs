@@ -1,5 +1,6 @@
-//! Follows the log and keeps the references of files current. A message without attachments costs
-//! no read. Every step is idempotent, and readers do not wait for any but a group's avatar.
+//! Follows the log and keeps the references to files up to date. A message without attachments
+//! causes no read. Every step is idempotent. Readers do not have to wait for this consumer, except
+//! to see a group's avatar.
 
 use std::sync::Arc;
 
@@ -31,7 +32,7 @@ impl Consumer for References {
     ) -> Result<Done, ConsumerError> {
         for change in &frame.changes {
             let Some((ids, effect)) = effect(change) else { continue };
-            let tenant = self.0.site.tenant_of(change).await?;
+            let tenant = self.0.context.tenant_of(change).await?;
             let mut applying = Vec::new();
             for id in ids {
                 applying.extend(self.0.file(&tenant, id).map(|file| apply(file, &effect)));
@@ -43,7 +44,7 @@ impl Consumer for References {
 }
 
 enum Effect<'a> {
-    /// With `owner`: only if that user owns the file.
+    /// Adds a reference. If `owner` is set, it is added only if that user owns the file.
     Add {
         name: String,
         reference: Reference,
@@ -54,7 +55,7 @@ enum Effect<'a> {
     },
 }
 
-/// The media ids that a change touches, and how.
+/// Returns the media ids that a change affects, and the effect on their references.
 fn effect(change: &Change) -> Option<(Vec<&str>, Effect<'_>)> {
     let conversation = change.conversation;
     if let Event::Message(message) = &change.event
@@ -98,7 +99,7 @@ async fn apply(file: File, effect: &Effect<'_>) -> Result<(), Refusal> {
             sweeper::request_review(&file).await
         }
         Err(error) if error.code == ErrorCode::QuotaExceeded => {
-            tracing::warn!(%error, media = %file.id, "media reference does not fit, skipping it");
+            tracing::warn!(%error, media = %file.id, "no room for another media reference, skipping it");
             Ok(())
         }
         changed => changed.map(drop),

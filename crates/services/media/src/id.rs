@@ -1,4 +1,4 @@
-//! A media id says where the file's bytes and its record are.
+//! Media ids, which encode the location of a file's data and of its record.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use wire::RegionId;
 
 pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// 16 bits of region, 16 of the day since 1970, and 96 random ones.
+/// A media id: 16 bits for the region, 16 bits for the day since 1970, and 96 random bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct MediaId(u128);
 
@@ -16,23 +16,24 @@ impl MediaId {
         Self((u128::from(region.0) << 112) | (day << 96) | (random >> 32))
     }
 
-    /// Takes only the spelling that `Display` prints.
+    /// Parses an id. Accepts only the canonical form that `Display` produces.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let id = Self(u128::from_str_radix(text.strip_prefix("med_")?, 16).ok()?);
         (id.to_string() == text).then_some(id)
     }
 
-    /// The region that took the upload.
+    /// Returns the region that accepted the upload.
     pub(crate) fn region(self) -> RegionId {
         RegionId((self.0 >> 112) as u16)
     }
 
-    /// One of 16, to spread writes.
+    /// Returns one of 16 stripes, used to spread writes.
     pub(crate) fn stripe(self) -> u8 {
         (self.0 & 0xf) as u8
     }
 
-    /// The name of its record's table. A table's keys are limited, so each day has its own tables.
+    /// Returns the name of the table that stores the file's record. A table has a limited number of
+    /// keys, so each day has its own tables.
     pub(crate) fn table(self) -> String {
         format!("media/{:08x}/{:x}", self.0 >> 96, self.stripe())
     }
@@ -49,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_has_one_spelling_and_names_its_region_and_table() {
+    fn an_id_has_one_canonical_form_and_encodes_its_region_and_table() {
         let id = MediaId::new(RegionId(3), 5 * DAY_MS, u128::MAX);
         assert_eq!((id.region(), id.table().as_str()), (RegionId(3), "media/00030005/f"));
         let text = id.to_string();

@@ -1,17 +1,18 @@
-//! What a file is, judged by its content, and how a browser may treat it.
+//! Detects a file's type from its content and decides how a browser may present it.
 
 pub(crate) mod image;
 mod metadata;
 
-/// So many bytes at the start of a file decide its type.
+/// Number of bytes at the start of a file that are used to detect its type.
 pub(crate) const HEAD_BYTES: usize = 8 << 10;
 pub(crate) const OPAQUE: &str = "application/octet-stream";
-/// No signature tells these from plain text, and no browser runs them.
+/// Declared types that are trusted for text files. No signature distinguishes them from plain text,
+/// and browsers do not execute them.
 const TEXT_TYPES: [&str; 5] =
     ["text/csv", "text/markdown", "text/calendar", "application/json", OPAQUE];
 
 pub(crate) fn content_type(head: &[u8], declared: &str) -> &'static str {
-    // The head may end inside a character.
+    // The head may end in the middle of a character.
     let is_utf8 = str::from_utf8(head).err().is_none_or(|error| error.error_len().is_none());
     let is_text = is_utf8 && !head.contains(&0);
     match infer::get(head) {
@@ -23,7 +24,8 @@ pub(crate) fn content_type(head: &[u8], declared: &str) -> &'static str {
     }
 }
 
-/// `Content-Disposition` (RFC 6266). A browser shows only images that the service has decoded.
+/// Returns the `Content-Disposition` header (RFC 6266). Only images that the service has decoded
+/// are displayed inline.
 pub(crate) fn disposition(name: &str, is_image: bool) -> String {
     let name: String = url::form_urlencoded::byte_serialize(name.as_bytes()).collect();
     let kind = if is_image { "inline" } else { "attachment" };
@@ -43,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_cannot_break_out_of_its_header() {
+    fn a_file_name_cannot_escape_from_its_header() {
         let header = disposition("ä \";+.txt", false);
         assert_eq!(header, "attachment; filename*=UTF-8''%C3%A4%20%22%3B%2B.txt");
     }

@@ -1,8 +1,10 @@
-//! Files: uploads, checks, downloads and their removal. Calls come from the edge; bytes go to a
-//! bucket or a folder inside the tenant's zone; records go to tables of the shard log.
+//! The media service: uploads, checks, downloads and removal of files. Calls come from the edge.
+//! File data is stored in a bucket or folder inside the tenant's zone, and records are stored in
+//! tables in the shard log.
 //!
-//! A client writes only under `in/`. The service copies from there, checks its own copy, and serves
-//! only that copy. It never decides from a record alone who may read: it asks the conversation.
+//! A client can write only under `in/`. The service copies the file from there, checks its own
+//! copy, and serves only that copy. It never grants read access based on a record alone, but always
+//! queries the conversation.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -24,18 +26,18 @@ mod ticket;
 
 use std::sync::Arc;
 
-use service::{Service, Site, StartError};
+use service::{Service, ServiceContext, StartError};
 
 pub use config::{BucketConfig, Config, ScannerConfig};
 
-/// Starts the service. It touches no bucket and no folder before the first upload or sweep.
+/// Starts the service. No bucket or folder is accessed before the first upload or sweep.
 ///
 /// # Errors
-/// The config is wrong. Nothing was started.
-pub async fn start(site: Site, config: Config) -> Result<Service, StartError> {
-    let shared = shared::Shared::new(site, config);
+/// Fails if the configuration is invalid. Nothing has been started in that case.
+pub async fn start(context: ServiceContext, config: Config) -> Result<Service, StartError> {
+    let shared = shared::Shared::new(context, config);
     let shared = Arc::new(shared.map_err(|why| StartError(format!("[media]: {why}")))?);
-    shared.site.tasks.spawn_until_stop("media sweeper", sweeper::run(shared.clone()));
+    shared.context.tasks.spawn_until_stop("media sweeper", sweeper::run(shared.clone()));
     let api = api::Api(shared.clone());
     Ok(Service::new().consumer(move || consumer::References(shared.clone())).handler(api))
 }

@@ -1,9 +1,10 @@
-//! From `scanning` to `ready` or `rejected`: copy, hash, detect the type, scan, strip.
+//! Takes a file from `scanning` to `ready` or `rejected`: copies and hashes it, detects its type,
+//! scans it and strips its metadata.
 //!
-//! The client's URL can still overwrite the upload. So the upload is read once, and every check
-//! sees those bytes. Runs may overlap or crash; the first verdict in the record counts.
+//! The client can still overwrite the upload through its URL. The upload is therefore read only
+//! once, and every check runs on that copy. Runs may overlap or crash; the first result written to
+//! the record wins.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,25 +27,27 @@ use crate::storage::{Storage, Writer};
 use crate::ticket::Variant;
 use crate::{quota, scanner};
 
-/// Checks of one tenant that run or wait. Full: the file keeps `scanning` until a later sweep.
+/// Maximum number of running or waiting checks per tenant. When the queue is full, a file stays in
+/// `scanning` until a later sweep.
 const QUEUED_MAX: usize = 256;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const DECODE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Starts the check in a task, which outlives the call. None: it runs already, or the queue is full.
+/// Starts the check in a task that outlives the call. Returns `None` if the file is already queued
+/// or the queue is full.
 pub(crate) fn begin(file: &File) -> Option<JoinHandle<()>> {
-    let mut queued = file.lane.queued.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut queued = file.limiters.queued.lock();
     if queued.len() >= QUEUED_MAX || !queued.insert(file.id) {
         return None;
     }
-    let (tasks, file) = (&file.shared.site.tasks, file.clone());
+    let (tasks, file) = (&file.shared.context.tasks, file.clone());
     Some(tasks.spawn_until_stop("media check", async move {
-        let _running = file.lane.running.acquire().await;
+        let _running = file.limiters.running.acquire().await;
         if let Err(error) = Box::pin(run(&file)).await {
-            tracing::warn!(%error, media = %file.id, "media check failed, retrying with a later sweep");
+            tracing::warn!(%error, media = %file.id, "media check failed, retrying in a later sweep");
             metrics::counter!("hearth_media_checks_total", "outcome" => "failed").increment(1);
         }
-        file.lane.queued.lock().unwrap_or_else(PoisonError::into_inner).remove(&file.id);
+        file.limiters.queued.lock().remove(&file.id);
     }))
 }
 
@@ -65,10 +68,10 @@ async fn run(file: &File) -> Result<(), Refusal> {
 
 #[derive(Debug, thiserror::Error)]
 enum CheckError {
-    /// Final.
+    /// The file was rejected permanently.
     #[error("rejected: {}", .0.code())]
     Rejected(Reason),
-    /// No verdict.
+    /// The check could not be completed.
     #[error(transparent)]
     Failed(#[from] Refusal),
 }
@@ -96,12 +99,16 @@ impl Attempt<'_> {
         };
         let decide = |record: &mut Record| {
             if record.state != State::Scanning {
-                return Err(Refusal::new(ErrorCode::Conflict, "another run has decided"));
+                return Err(Refusal::new(
+                    ErrorCode::Conflict,
+                    "another run has already checked this file",
+                ));
             }
             record.state = verdict.clone();
             Ok(())
         };
-        // After an error the write may still have counted, so the objects stay for the sweeper.
+        // The write may have been applied despite an error, so the objects are left for the
+        // sweeper.
         match file.change(decide).await {
             Ok(Some(_)) => {}
             Ok(None) => return storage.delete_under(&own).await,
@@ -176,7 +183,7 @@ impl Attempt<'_> {
         let original = object_store::collect_bytes(self.read_copy(), Some(copy.bytes)).await?;
         let pixels_max = shared.config.image_pixels_max;
         let decoding = tokio::task::spawn_blocking(move || {
-            // A thread cannot be cancelled, so it keeps the permit past the timeout.
+            // A blocking thread cannot be cancelled, so it keeps the permit after the timeout.
             let _permit = permit;
             inspect::image::prepare(&original, format, pixels_max)
         });
@@ -206,7 +213,8 @@ impl Attempt<'_> {
     }
 }
 
-/// Ends after the chunk that reaches `bytes`. A presigned URL does not bind the size.
+/// Ends the stream after the chunk that reaches `bytes`. A presigned URL does not limit the size of
+/// an upload.
 fn limited(body: Body, mut bytes: u64) -> Body {
     body.try_take_while(move |chunk| {
         let is_wanted = bytes > 0;
@@ -216,7 +224,7 @@ fn limited(body: Body, mut bytes: u64) -> Body {
     .boxed()
 }
 
-/// The head of a stream, and the whole stream.
+/// Returns the first bytes of a stream together with the complete stream.
 async fn peek(body: Body) -> Result<(Bytes, Body), Refusal> {
     let (mut body, mut read) = (body.fuse(), Vec::new());
     while read.len() < HEAD_BYTES

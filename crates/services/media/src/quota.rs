@@ -1,6 +1,6 @@
-//! The bytes that a tenant holds. A file counts from its announcement until its removal.
+//! A tenant's storage quota. A file counts from the creation of its upload until its removal.
 //!
-//! The counter has stripes, so that concurrent uploads seldom write the same key.
+//! The counter is striped, so that concurrent uploads rarely write the same key.
 
 use wire::ErrorCode;
 use wire::command::Refusal;
@@ -9,10 +9,11 @@ use crate::shared::File;
 
 const TABLE: &str = "media/usage";
 
-/// Adds first and checks then: concurrent uploads cannot pass the quota together.
+/// Reserves quota. The bytes are added before the check, so that concurrent uploads cannot jointly
+/// exceed the quota.
 ///
 /// # Errors
-/// `quota_exceeded`; the bytes do not count.
+/// `quota_exceeded`, in which case the bytes are released again.
 pub(crate) async fn reserve(file: &File, bytes: u64) -> Result<(), Refusal> {
     count(file, |used| used.saturating_add(bytes)).await?;
     let checked = check(file).await;
@@ -31,16 +32,16 @@ async fn check(File { shared, tenant, .. }: &File) -> Result<(), Refusal> {
     else {
         return Ok(());
     };
-    let stripes = shared.site.table(tenant, TABLE).list::<u64>("").await?;
+    let stripes = shared.context.table(tenant, TABLE).list::<u64>("").await?;
     if stripes.iter().map(|(_, used)| used).sum::<u64>() <= quota {
         return Ok(());
     }
-    let message = format!("the tenant's files may take {quota} bytes");
+    let message = format!("the tenant's files may use at most {quota} bytes");
     Err(Refusal::new(ErrorCode::QuotaExceeded, message))
 }
 
 async fn count(file: &File, change: impl Fn(u64) -> u64 + Send + Sync) -> Result<(), Refusal> {
-    let table = file.shared.site.table(&file.tenant, TABLE);
+    let table = file.shared.context.table(&file.tenant, TABLE);
     let key = format!("{}/{:x}", file.id.region().0, file.id.stripe());
     table.update(&key, |used: Option<u64>| Ok(Some(change(used.unwrap_or(0))))).await.map(drop)
 }

@@ -1,4 +1,4 @@
-//! What the log knows of one file, and the rules for its parts and its references.
+//! The stored record of a file, and the rules for its parts and references.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,31 +10,35 @@ use wire::ids::is_unprintable;
 use wire::limits::MEDIA_NAME_BYTES;
 use wire::{ConversationId, ErrorCode, UserId};
 
-/// A larger file always gets parts.
+/// A file larger than this is always split into parts.
 const MULTIPART_BYTES: u64 = 64 << 20;
 const PART_BYTES_DEFAULT: u64 = 8 << 20;
 const PART_BYTES_MIN: u64 = 64 << 10;
 const PARTS_MAX: u64 = 256;
-/// The number of the part that is the whole file. Real parts count from 1.
+/// The part number that represents the whole file. Real parts are numbered from 1.
 pub(crate) const WHOLE: u64 = 0;
-/// Messages and groups that use one file. A reader may cost a query for each.
+/// Maximum number of messages and groups that use one file. An access check may need one query for
+/// each.
 const REFERENCES_MAX: usize = 200;
-/// Of these, sends that may have failed. One more replaces the oldest. If that one was committed, the
-/// consumer adds it again, and the newer ones keep the file until then.
+/// Maximum number of pending references, whose sends may have failed. A further one replaces the
+/// oldest. If the replaced send was committed, the consumer adds its reference again, and the newer
+/// references keep the file until then.
 const PENDING_MAX: usize = 32;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) owner: UserId,
-    /// As the owner announced it. The quota counts its `bytes`.
+    /// The properties that the owner declared. Its `bytes` are counted against the quota.
     pub(crate) declared: CreateMedia,
-    /// Signs the tickets of this file, so they end with it.
+    /// The key that signs this file's tickets, so that they become invalid when the file is
+    /// removed.
     pub(crate) key: String,
     pub(crate) created_ms: u64,
     pub(crate) state: State,
-    /// By message id; a group's avatar by the group's id.
+    /// References by message id, or by group id for a group's avatar.
     pub(crate) references: BTreeMap<String, Reference>,
-    /// A message with it was deleted. Without references it gets no grace.
+    /// Whether a message with this file was deleted. If so, the file is removed without a grace
+    /// period once it has no references.
     pub(crate) was_detached: bool,
 }
 
@@ -47,10 +51,11 @@ pub(crate) enum State {
     Rejected(Reason),
 }
 
-/// The checked copy.
+/// The service's checked copy of a file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Content {
-    /// Each run of the pipeline writes its own objects, so no run overwrites a checked one.
+    /// Name of the pipeline run. Each run writes its own objects, so that it cannot overwrite a
+    /// checked copy.
     pub(crate) attempt: String,
     pub(crate) content_type: String,
     pub(crate) bytes: u64,
@@ -87,11 +92,12 @@ impl Reason {
     }
 }
 
-/// Says where to look for a use of the file. It grants nothing by itself.
+/// A location where the file may be in use. A reference by itself grants no access.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Reference {
-    /// A send began, last at `at_ms`. If it was committed, its message follows `after_seq`.
+    /// A send was started, most recently at `at_ms`. If it was committed, its message comes after
+    /// `after_seq`.
     Pending {
         conversation: ConversationId,
         after_seq: u64,
@@ -116,7 +122,7 @@ impl Record {
         if let State::Ready(content) = &self.state { Some(content) } else { None }
     }
 
-    /// The ranges of the file by part number. Empty for a small file.
+    /// Returns the file's byte ranges by part number. Empty for a file that is not split.
     pub(crate) fn parts(&self) -> BTreeMap<u64, Range<u64>> {
         let CreateMedia { bytes, part_bytes, .. } = self.declared;
         let default = (bytes > MULTIPART_BYTES).then_some(PART_BYTES_DEFAULT);
@@ -125,7 +131,7 @@ impl Record {
         (1..=bytes.div_ceil(size)).map(|n| (n, (n - 1) * size..bytes.min(n * size))).collect()
     }
 
-    /// The exact size of a part.
+    /// Returns the exact size of a part.
     pub(crate) fn part_bytes(&self, part: u64) -> Option<u64> {
         if part == WHOLE {
             return Some(self.declared.bytes);
@@ -133,7 +139,8 @@ impl Record {
         self.parts().get(&part).map(|range| range.end - range.start)
     }
 
-    /// The parts that make up the file, given the sizes of those that arrived. None: some are missing.
+    /// Returns the parts that make up the file, given the sizes of the uploaded parts, or `None` if
+    /// some are missing.
     pub(crate) fn sources(&self, arrived: &BTreeMap<u64, u64>) -> Option<Vec<u64>> {
         let parts = self.parts();
         let is_there =
@@ -144,7 +151,8 @@ impl Record {
         arrived.contains_key(&WHOLE).then(|| vec![WHOLE])
     }
 
-    /// Adds a reference. A retried send never hides the message of its first try.
+    /// Adds a reference. A retried send keeps the position of its first attempt, so that message
+    /// can still be found.
     pub(crate) fn refer(&mut self, name: &str, new: Reference) -> Result<(), Refusal> {
         if let Reference::Pending { at_ms: now_ms, .. } = new
             && let Some(old) = self.references.get_mut(name)
@@ -159,7 +167,7 @@ impl Record {
         }
         if self.references.len() >= REFERENCES_MAX && !self.references.contains_key(name) {
             let message =
-                format!("a file is posted at most {REFERENCES_MAX} times; upload it again");
+                format!("a file can be posted at most {REFERENCES_MAX} times; upload it again");
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
         self.references.insert(name.to_owned(), new);
@@ -177,12 +185,12 @@ impl Record {
         }
     }
 
-    /// Whether a committed message carries it.
+    /// Returns whether the file is attached to a committed message.
     pub(crate) fn is_posted(&self) -> bool {
         self.references.values().any(|reference| matches!(reference, Reference::Posted { .. }))
     }
 
-    /// Whether it may go, unless it is its owner's avatar.
+    /// Returns whether the file may be removed, provided that it is not its owner's avatar.
     pub(crate) fn is_orphan(&self, cutoff_ms: u64) -> bool {
         self.references.is_empty() && (self.was_detached || self.created_ms <= cutoff_ms)
     }
@@ -233,10 +241,10 @@ mod tests {
     #[test]
     fn parts_start_past_64_mib_and_cover_the_file() {
         assert!(record(MULTIPART_BYTES, None).parts().is_empty());
-        for (bytes, asked, count) in
+        for (bytes, requested, count) in
             [(MULTIPART_BYTES + 1, None, 9), (1 << 30, Some(1 << 16), 256), (1, Some(u64::MAX), 1)]
         {
-            let parts = record(bytes, asked).parts();
+            let parts = record(bytes, requested).parts();
             let end = parts.values().try_fold(0, |at, part| (part.start == at).then_some(part.end));
             assert_eq!((parts.len(), end), (count, Some(bytes)));
         }
@@ -251,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retried_send_never_hides_its_first_try() {
+    fn a_retried_send_keeps_the_position_of_its_first_attempt() {
         let mut record = record(1, None);
         record.refer("m", pending(4, 10)).unwrap();
         record.refer("m", pending(9, 20)).unwrap();
@@ -262,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn an_orphan_has_no_reference_and_no_grace_left() {
+    fn an_orphan_has_no_references_and_its_grace_period_has_ended() {
         let mut record = record(1, None);
         assert!(!record.is_orphan(999) && record.is_orphan(1_000));
         record.was_detached = true;

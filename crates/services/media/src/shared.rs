@@ -1,10 +1,11 @@
-//! What calls, consumer and sweeper share, and their handle on one file.
+//! State shared by the API, the consumer and the sweeper, and the handle to one file.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use limits::KeyedSemaphore;
-use service::{Site, Table};
+use parking_lot::Mutex;
+use service::{ServiceContext, Table};
 use tokio::sync::{OnceCell, Semaphore};
 use wire::command::Refusal;
 use wire::{ErrorCode, RegionId, TenantId, ZoneId};
@@ -15,33 +16,33 @@ use crate::id::MediaId;
 use crate::record::Record;
 use crate::storage::{Keys, Storage, open_buckets};
 
-/// Files of one tenant that a node checks at once.
+/// Maximum number of concurrent checks per tenant on one node.
 const CHECKS_PER_TENANT: usize = 4;
-/// Images that a node holds in memory at once.
+/// Maximum number of images that a node holds in memory at the same time.
 const IMAGES_MAX: usize = 2;
 
 pub(crate) struct Shared {
-    pub(crate) site: Site,
+    pub(crate) context: ServiceContext,
     pub(crate) config: Config,
     buckets: HashMap<(ZoneId, RegionId), Storage>,
-    /// Made on first use.
+    /// The region's local folder, created on first use.
     folder: OnceCell<Storage>,
-    /// Each tenant has its own, so a slow scan holds up no other tenant.
-    lanes: Mutex<HashMap<TenantId, Arc<Lane>>>,
+    /// Limits are per tenant, so that a slow scan does not delay other tenants.
+    limiters_by_tenant: Mutex<HashMap<TenantId, Arc<TenantLimiters>>>,
     pub(crate) images: Arc<Semaphore>,
 }
 
-/// The checks and transfers of one tenant on this node.
-pub(crate) struct Lane {
+/// The limits on one tenant's checks, transfers and uploads on this node.
+pub(crate) struct TenantLimiters {
     pub(crate) running: Semaphore,
-    /// Running or waiting.
+    /// Files whose check is running or waiting.
     pub(crate) queued: Mutex<HashSet<MediaId>>,
-    /// By the holder of the ticket.
+    /// Transfers in progress, by ticket holder.
     pub(crate) transfers: KeyedSemaphore<String>,
     pub(crate) allowances: Mutex<Allowances>,
 }
 
-impl Default for Lane {
+impl Default for TenantLimiters {
     fn default() -> Self {
         Self {
             running: Semaphore::new(CHECKS_PER_TENANT),
@@ -53,39 +54,41 @@ impl Default for Lane {
 }
 
 impl Shared {
-    pub(crate) fn new(site: Site, config: Config) -> Result<Self, String> {
-        config.check(&site.world)?;
-        let buckets = open_buckets(&site, &config.buckets)?;
-        let lanes = Mutex::default();
+    pub(crate) fn new(context: ServiceContext, config: Config) -> Result<Self, String> {
+        config.check(&context.world)?;
+        let buckets = open_buckets(&context, &config.buckets)?;
+        let limiters_by_tenant = Mutex::default();
         let images = Arc::new(Semaphore::new(IMAGES_MAX));
-        Ok(Self { site, config, buckets, folder: OnceCell::new(), lanes, images })
+        Ok(Self { context, config, buckets, folder: OnceCell::new(), limiters_by_tenant, images })
     }
 
-    /// Every path to a file passes here, so no file rests outside its tenant's zone.
+    /// Returns a handle to a file. Every access goes through this check, so no file is stored
+    /// outside its tenant's zone.
     pub(crate) fn file(self: &Arc<Self>, tenant: &TenantId, id: &str) -> Result<File, Refusal> {
         let id = MediaId::parse(id).ok_or_else(not_found)?;
-        let zone = self.site.world.zone_of(tenant).filter(|it| it.regions.contains(&id.region()));
+        let zone =
+            self.context.world.zone_of(tenant).filter(|it| it.regions.contains(&id.region()));
         let zone = zone.ok_or_else(not_found)?.id;
-        let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
-        let lane = lanes.entry(tenant.clone()).or_default().clone();
+        let mut limiters_by_tenant = self.limiters_by_tenant.lock();
+        let limiters = limiters_by_tenant.entry(tenant.clone()).or_default().clone();
         let keys = Keys::new(tenant, id);
-        Ok(File { shared: self.clone(), tenant: tenant.clone(), zone, id, keys, lane })
+        Ok(File { shared: self.clone(), tenant: tenant.clone(), zone, id, keys, limiters })
     }
 
-    /// The storage of this region for a zone. None: nothing was ever uploaded.
+    /// Returns this region's storage for a zone, or `None` if nothing has ever been uploaded.
     pub(crate) async fn used_storage(&self, zone: ZoneId) -> Result<Option<&Storage>, Refusal> {
-        match self.buckets.get(&(zone, self.site.node.region)) {
-            None if self.site.dir.join("media").exists() => self.folder().await.map(Some),
+        match self.buckets.get(&(zone, self.context.node.region)) {
+            None if self.context.dir.join("media").exists() => self.folder().await.map(Some),
             bucket => Ok(bucket),
         }
     }
 
     async fn folder(&self) -> Result<&Storage, Refusal> {
-        self.folder.get_or_try_init(|| Storage::folder(self.site.dir.join("media"))).await
+        self.folder.get_or_try_init(|| Storage::folder(self.context.dir.join("media"))).await
     }
 }
 
-/// One file of one tenant. It may not exist.
+/// A handle to one file of one tenant. The file may not exist.
 #[derive(Clone)]
 pub(crate) struct File {
     pub(crate) shared: Arc<Shared>,
@@ -93,19 +96,19 @@ pub(crate) struct File {
     pub(crate) zone: ZoneId,
     pub(crate) id: MediaId,
     pub(crate) keys: Keys,
-    pub(crate) lane: Arc<Lane>,
+    pub(crate) limiters: Arc<TenantLimiters>,
 }
 
 impl File {
     pub(crate) fn table(&self) -> Table {
-        self.shared.site.table(&self.tenant, &self.id.table())
+        self.shared.context.table(&self.tenant, &self.id.table())
     }
 
     pub(crate) async fn record(&self) -> Result<Option<Record>, Refusal> {
         self.table().get(&self.id.to_string()).await
     }
 
-    /// Changes the record atomically and returns it. None: there is no record.
+    /// Updates the record atomically and returns it, or `None` if there is no record.
     pub(crate) async fn change(
         &self,
         change: impl Fn(&mut Record) -> Result<(), Refusal> + Send + Sync,
@@ -121,14 +124,15 @@ impl File {
         self.shared.buckets.get(&(self.zone, self.id.region()))
     }
 
-    /// The only region that reaches the bytes. None: a bucket holds them.
+    /// Returns the only region that can access the file's data, or `None` if the data is in a
+    /// bucket.
     pub(crate) fn folder_region(&self) -> Option<RegionId> {
         self.bucket().is_none().then(|| self.id.region())
     }
 
-    /// Whether this node reaches the bytes.
+    /// Returns whether this node can access the file's data.
     pub(crate) fn is_reachable(&self) -> bool {
-        self.folder_region().is_none_or(|region| region == self.shared.site.node.region)
+        self.folder_region().is_none_or(|region| region == self.shared.context.node.region)
     }
 
     pub(crate) async fn storage(&self) -> Result<&Storage, Refusal> {
@@ -140,7 +144,8 @@ impl File {
     }
 }
 
-/// The same for a file that does not exist and one that the caller may not read.
+/// Returns the error used both for a file that does not exist and for one that the caller may not
+/// read.
 pub(crate) fn not_found() -> Refusal {
     Refusal::new(ErrorCode::NotFound, "no such media")
 }

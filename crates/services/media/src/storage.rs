@@ -1,10 +1,10 @@
-//! Objects in a bucket or in the region's folder.
+//! Object storage in a bucket or in the region's local folder.
 //!
-//! | key | holds |
+//! | key | content |
 //! |---|---|
-//! | `in/TENANT/ID/PART` | what the client sent; never served |
-//! | `m/TENANT/ID/ATTEMPT/full`, `thumbnail` | the service's copy; never changed once ready |
-//! | `scan/TENANT/ID`, `due/TENANT/ID` | empty markers: the sweeper's work |
+//! | `in/TENANT/ID/PART` | data uploaded by the client; never served |
+//! | `m/TENANT/ID/ATTEMPT/full`, `thumbnail` | the service's copy; immutable once ready |
+//! | `scan/TENANT/ID`, `due/TENANT/ID` | empty markers that list the sweeper's pending work |
 
 #[cfg(feature = "cloud-storage")]
 mod bucket;
@@ -22,7 +22,7 @@ use object_store::path::Path;
 use object_store::{
     Attribute, Attributes, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload,
 };
-use service::{Body, Site};
+use service::{Body, ServiceContext};
 use url::Url;
 use wire::command::Refusal;
 use wire::{ErrorCode, RegionId, TenantId, ZoneId};
@@ -37,14 +37,14 @@ pub(crate) use writer::Writer;
 pub(crate) const SCAN_MARKERS: &str = "scan";
 pub(crate) const DUE_MARKERS: &str = "due";
 
-/// The keys of one file.
+/// The object keys of one file.
 #[derive(Clone)]
 pub(crate) struct Keys {
     pub(crate) incoming: Path,
     pub(crate) attempts: Path,
-    /// There while its check is unfinished.
+    /// Exists while the file's check is unfinished.
     pub(crate) scan_marker: Path,
-    /// There while it may become an orphan.
+    /// Exists while the file may become an orphan.
     pub(crate) due_marker: Path,
 }
 
@@ -85,7 +85,7 @@ pub(crate) enum Backend {
     #[cfg_attr(not(feature = "cloud-storage"), expect(dead_code))]
     Bucket {
         signer: Arc<dyn UrlSigner>,
-        /// The provider demands them of a presigned PUT.
+        /// Headers that the provider requires in a presigned PUT.
         put_headers: &'static [(&'static str, &'static str)],
     },
 }
@@ -104,11 +104,11 @@ pub(crate) trait UrlSigner: Send + Sync {
 /// Opens the buckets of the zones that this node belongs to.
 #[cfg_attr(not(feature = "cloud-storage"), expect(unused_variables))]
 pub(crate) fn open_buckets(
-    site: &Site,
+    context: &ServiceContext,
     configs: &[BucketConfig],
 ) -> Result<HashMap<(ZoneId, RegionId), Storage>, String> {
     #[cfg(feature = "cloud-storage")]
-    return bucket::open_all(site, configs);
+    return bucket::open_all(context, configs);
     #[cfg(not(feature = "cloud-storage"))]
     match configs {
         [] => Ok(HashMap::new()),
@@ -123,7 +123,8 @@ impl Storage {
         Ok(Self { objects: Arc::new(objects), backend: Backend::Folder(root) })
     }
 
-    /// A bucket serves the object with these two headers. A folder keeps none.
+    /// Returns a writer for one object. A bucket serves the object with the two given headers; a
+    /// folder does not store them.
     pub(crate) fn writer(&self, key: Path, content_type: &str, disposition: &str) -> Writer {
         let mut attributes = Attributes::new();
         if let Backend::Bucket { .. } = self.backend {
@@ -133,7 +134,7 @@ impl Storage {
         Writer::new(self.objects.clone(), key, attributes)
     }
 
-    /// The objects, one after the other.
+    /// Streams the concatenation of the objects.
     pub(crate) fn read(&self, keys: Vec<Path>) -> Body {
         let objects = self.objects.clone();
         let open = move |key: Path| {
@@ -143,7 +144,7 @@ impl Storage {
         futures_util::stream::iter(keys).then(open).try_flatten().boxed()
     }
 
-    /// The sizes of the parts that have arrived, by number.
+    /// Returns the sizes of the uploaded parts, by part number.
     pub(crate) async fn arrived(&self, keys: &Keys) -> Result<BTreeMap<u64, u64>, Refusal> {
         let size = |part: &ObjectMeta| Some((part.location.filename()?.parse().ok()?, part.size));
         Ok(self.list(&keys.incoming).await?.iter().filter_map(size).collect())
@@ -153,7 +154,7 @@ impl Storage {
         self.objects.list(Some(prefix)).try_collect().await.map_err(failed)
     }
 
-    /// Writes a marker, or renews its time.
+    /// Writes a marker, or updates its modification time.
     pub(crate) async fn mark(&self, marker: &Path) -> Result<(), Refusal> {
         self.objects.put(marker, PutPayload::new()).await.map(drop).map_err(failed)
     }
@@ -167,7 +168,8 @@ impl Storage {
 
     pub(crate) async fn delete_under(&self, prefix: &Path) -> Result<(), Refusal> {
         if let Backend::Folder(root) = &self.backend {
-            // A listing hides the staging files that a crash leaves.
+            // Remove the directory itself, because a listing omits the staging files that a crash
+            // leaves behind.
             return match tokio::fs::remove_dir_all(root.join(prefix.as_ref())).await {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                     Err(unavailable(&error))
@@ -175,14 +177,14 @@ impl Storage {
                 Ok(()) | Err(_) => Ok(()),
             };
         }
-        // Servers on a file system list folders too. Their files must go first.
+        // Servers backed by a file system also list directories, whose files must be deleted first.
         for object in self.list(prefix).await?.into_iter().rev() {
             self.delete(&object.location).await?;
         }
         Ok(())
     }
 
-    /// Deletes what other runs of the pipeline left.
+    /// Deletes the objects left by all pipeline runs other than `attempt`.
     pub(crate) async fn keep_only(&self, keys: &Keys, attempt: &str) -> Result<(), Refusal> {
         let listed =
             self.objects.list_with_delimiter(Some(&keys.attempts)).await.map_err(failed)?;
@@ -195,7 +197,8 @@ impl Storage {
     }
 }
 
-/// The bytes of an object. The library reads a local file 8 KiB at a time, each in a blocking task.
+/// Streams an object. Local files are read here in larger chunks, because `object_store` reads them
+/// 8 KiB at a time, each in a blocking task.
 pub(crate) fn stream(object: object_store::GetResult) -> Body {
     use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
     const CHUNK_BYTES: u64 = 256 << 10;
@@ -221,7 +224,7 @@ pub(crate) fn failed(error: object_store::Error) -> Refusal {
     if let object_store::Error::NotFound { .. } = error {
         return not_found();
     }
-    // The outer errors quote the URL.
+    // Use the root cause, because the outer errors contain the URL.
     let mut cause: &dyn std::error::Error = &error;
     while let Some(source) = cause.source() {
         cause = source;
@@ -230,7 +233,7 @@ pub(crate) fn failed(error: object_store::Error) -> Refusal {
 }
 
 fn unavailable(error: &dyn std::error::Error) -> Refusal {
-    tracing::warn!(%error, "media storage failed, refusing for now");
+    tracing::warn!(%error, "media storage failed, rejecting the request");
     metrics::counter!("hearth_media_storage_errors_total").increment(1);
     Refusal::new(ErrorCode::HomeUnavailable, "the media storage is unavailable; try again")
 }

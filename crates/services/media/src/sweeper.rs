@@ -1,7 +1,9 @@
-//! Removes files that nothing uses, and restarts checks that a crash or a dead scanner left.
+//! Removes unused files and restarts checks that were interrupted by a crash or an unavailable
+//! scanner.
 //!
-//! Markers in the storage name the work, so a sweep never reads the records of settled files. Every
-//! node of a region sweeps; the steps are idempotent. The record goes first and the marker last.
+//! Markers in the storage list the pending work, so a sweep never reads the records of files that
+//! need none. Every node of a region sweeps, and the steps are idempotent. The record is deleted
+//! first and the marker last.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,22 +23,22 @@ use crate::shared::{File, Shared};
 use crate::storage::{DUE_MARKERS, SCAN_MARKERS, Storage, failed};
 use crate::{access, pipeline, quota};
 
-/// Files whose region was unreachable when their last message was deleted, by `REGION/STRIPE`.
-/// A value holds some 3,000 ids. Full: the consumer waits.
+/// Table of the files whose region was unreachable when their last message was deleted, keyed by
+/// `REGION/STRIPE`. A value holds about 3,000 ids. When it is full, the consumer waits.
 const DEFERRED: &str = "media/deferred";
-/// The consumer waits so long for a review before it defers it.
+/// Time for which the consumer waits for a review before deferring it.
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(5);
-const REVIEWS_AT_ONCE: usize = 8;
+const CONCURRENT_REVIEWS_MAX: usize = 8;
 
 pub(crate) async fn run(shared: Arc<Shared>) {
-    let (world, region) = (&shared.site.world, shared.site.node.region);
+    let (world, region) = (&shared.context.world, shared.context.node.region);
     loop {
         tokio::time::sleep(Duration::from_secs(shared.config.sweep_interval_s.into())).await;
         for tenant in &world.current_tenants() {
             if world.zones_of(region).any(|zone| zone.id == tenant.zone)
                 && let Err(error) = sweep(&shared, tenant).await
             {
-                tracing::warn!(%error, tenant = %tenant.id, "media sweep failed, retrying with the next");
+                tracing::warn!(%error, tenant = %tenant.id, "media sweep failed, retrying in the next sweep");
             }
         }
     }
@@ -50,15 +52,15 @@ async fn sweep(shared: &Arc<Shared>, tenant: &Tenant) -> Result<(), Refusal> {
         pipeline::begin(&file);
     }
     let due = older(DUE_MARKERS, shared.config.orphan_ttl_s);
-    due.try_for_each_concurrent(REVIEWS_AT_ONCE, |file| async move {
+    due.try_for_each_concurrent(CONCURRENT_REVIEWS_MAX, |file| async move {
         if let Err(error) = settle(&file).await {
-            tracing::warn!(%error, media = %file.id, "media review failed, retrying with the next sweep");
+            tracing::warn!(%error, media = %file.id, "media review failed, retrying in the next sweep");
         }
         Ok(())
     })
     .await?;
-    let table = shared.site.table(&tenant.id, DEFERRED);
-    let deferred = table.list::<BTreeSet<String>>(&prefix(shared.site.node.region)).await?;
+    let table = shared.context.table(&tenant.id, DEFERRED);
+    let deferred = table.list::<BTreeSet<String>>(&prefix(shared.context.node.region)).await?;
     for (key, ids) in deferred {
         for id in &ids {
             review(&shared.file(&tenant.id, id)?).await?;
@@ -71,7 +73,7 @@ async fn sweep(shared: &Arc<Shared>, tenant: &Tenant) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The files whose markers are no newer than the cutoff.
+/// Streams the files whose markers were written at or before the cutoff.
 fn marked(
     shared: &Arc<Shared>,
     storage: &Storage,
@@ -89,7 +91,8 @@ fn marked(
     files.boxed()
 }
 
-/// A posted file needs no marker: the deletion of its last message asks for a review.
+/// Processes a file whose marker is due. A posted file needs no marker, because deleting its last
+/// message requests a review.
 async fn settle(file: &File) -> Result<(), Refusal> {
     let posted = file.record().await?.filter(Record::is_posted);
     if let Some(content) = posted.as_ref().and_then(Record::content) {
@@ -97,7 +100,7 @@ async fn settle(file: &File) -> Result<(), Refusal> {
         storage.delete_under(&file.keys.incoming).await?;
         storage.keep_only(&file.keys, &content.attempt).await?;
         storage.delete(&file.keys.due_marker).await?;
-        // A deletion may have renewed the marker meanwhile.
+        // A concurrent deletion may have renewed the marker.
         if file.record().await?.is_some_and(|record| record.is_posted()) {
             return Ok(());
         }
@@ -105,13 +108,15 @@ async fn settle(file: &File) -> Result<(), Refusal> {
     review(file).await
 }
 
-/// Has the file reviewed by a node that reaches its bytes, now or with a later sweep.
+/// Requests a review from a node that can access the file's data. If that fails, defers the review
+/// to a later sweep.
 pub(crate) async fn request_review(file: &File) -> Result<(), Refusal> {
-    let site = &file.shared.site;
-    // A call runs to its end, so the timeout cannot cut a review between record and quota.
+    let context = &file.shared.context;
+    // A call always runs to completion, so the timeout cannot interrupt a review between deleting
+    // the record and releasing the quota.
     let head = CallHead::new("media", "review", file.tenant.clone());
     let head = CallHead { region: file.folder_region(), path: vec![file.id.to_string()], ..head };
-    let reviewed = tokio::time::timeout(REVIEW_TIMEOUT, site.call(head, service::body("")));
+    let reviewed = tokio::time::timeout(REVIEW_TIMEOUT, context.call(head, service::body("")));
     if matches!(reviewed.await, Ok(Ok(_))) {
         return Ok(());
     }
@@ -119,10 +124,10 @@ pub(crate) async fn request_review(file: &File) -> Result<(), Refusal> {
     let add = |ids: Option<BTreeSet<String>>| {
         Ok(Some(ids.into_iter().flatten().chain([file.id.to_string()]).collect()))
     };
-    site.table(&file.tenant, DEFERRED).update(&key, add).await.map(drop)
+    context.table(&file.tenant, DEFERRED).update(&key, add).await.map(drop)
 }
 
-/// Removes the file unless something uses it. A file that stays is looked at again later.
+/// Removes the file unless it is in use. A file that is kept is reviewed again later.
 pub(crate) async fn review(file: &File) -> Result<(), Refusal> {
     let storage = file.storage().await?;
     storage.mark(&file.keys.due_marker).await?;
@@ -136,7 +141,7 @@ pub(crate) async fn review(file: &File) -> Result<(), Refusal> {
     }
     storage.delete_under(&file.keys.incoming).await?;
     storage.delete_under(&file.keys.attempts).await?;
-    // A presigned URL may still write. The marker then brings one more sweep.
+    // A presigned URL may still be used to write. In that case, keep the marker for one more sweep.
     if may_get_writes { Ok(()) } else { storage.delete(&file.keys.due_marker).await }
 }
 
@@ -148,7 +153,7 @@ async fn is_unused(file: &File, mut record: Record) -> Result<bool, Refusal> {
             Reference::Pending { at_ms, .. } => at_ms > cutoff_ms,
             Reference::Avatar { .. } => false,
         };
-        if is_certain || access::shows(file, reference, None).await? {
+        if is_certain || access::is_visible(file, reference, None).await? {
             return Ok(false);
         }
     }
@@ -158,7 +163,8 @@ async fn is_unused(file: &File, mut record: Record) -> Result<bool, Refusal> {
     Ok(record.content().is_none() || !access::is_owners_avatar(file, &record).await?)
 }
 
-/// False: the record has changed, perhaps by a send, or another node was first.
+/// Deletes the record if it still equals `judged`. Returns `false` if it has changed, for example
+/// through a send, or if another node deleted it first.
 async fn delete_record(file: &File, judged: &Record) -> Result<bool, Refusal> {
     let delete = |current: Option<Record>| match current.as_ref() == Some(judged) {
         true => Ok(None),
@@ -169,7 +175,7 @@ async fn delete_record(file: &File, judged: &Record) -> Result<bool, Refusal> {
         deleted => deleted?,
     };
     metrics::counter!("hearth_media_removed_total").increment(1);
-    // A rejection has released the bytes already.
+    // The quota of a rejected file has already been released.
     if !matches!(judged.state, State::Rejected(_)) {
         quota::release(file, judged.declared.bytes).await?;
     }

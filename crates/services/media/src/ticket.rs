@@ -1,4 +1,5 @@
-//! The signed part of a URL under `/v1/blobs`: one action on one file, until one time.
+//! Tickets, the signed part of a `/v1/blobs` URL. A ticket permits one action on one file until it
+//! expires.
 
 use data_encoding::BASE64URL_NOPAD;
 use ring::{digest, hmac};
@@ -8,12 +9,12 @@ use crate::id::MediaId;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Action {
-    /// Of this part.
+    /// Uploads the part with this number.
     Write(u64),
     Read(Variant),
 }
 
-/// The objects of a ready file.
+/// The objects that exist for a ready file.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Variant {
     Full,
@@ -29,21 +30,22 @@ pub(crate) struct Ticket {
     pub(crate) holder: u32,
 }
 
-/// Stands for the user who asked for a ticket, so that their transfers can be counted.
+/// Returns a hash that identifies the user who requested a ticket, so that their transfers can be
+/// counted.
 pub(crate) fn holder(user: &UserId) -> u32 {
     let hash = digest::digest(&digest::SHA256, user.as_str().as_bytes());
-    u32::from_be_bytes(*hash.as_ref().first_chunk().expect("it has 32 bytes"))
+    u32::from_be_bytes(*hash.as_ref().first_chunk().expect("a SHA-256 hash has 32 bytes"))
 }
 
 impl Ticket {
-    /// `ID-ACTION-EXPIRY-HOLDER-SIGNATURE`
+    /// Returns the signed ticket as `ID-ACTION-EXPIRY-HOLDER-SIGNATURE`.
     pub(crate) fn sign(&self, key: &str) -> String {
         let claims = self.claims();
         let signature = hmac::sign(&hmac_key(key), claims.as_bytes());
         format!("{claims}-{}", BASE64URL_NOPAD.encode(signature.as_ref()))
     }
 
-    /// The claims and the signature, which is not verified yet.
+    /// Parses a ticket into its claims and signature, without verifying the signature.
     pub(crate) fn parse(text: &str) -> Option<(Self, Vec<u8>)> {
         let mut fields = text.splitn(5, '-');
         let id = MediaId::parse(fields.next()?)?;

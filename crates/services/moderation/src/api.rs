@@ -1,10 +1,11 @@
-//! The calls that edges pass on: checks the role, reads the request, and shapes the reply.
+//! Handles the moderation calls that edges forward: checks the role, parses the request and builds
+//! the reply.
 
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use service::journal::EntryId;
 use service::suspensions::{Suspension, Suspensions};
-use service::{Call, Handler, Reply, Site, audit};
+use service::{Call, Handler, Reply, ServiceContext, audit};
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
 use wire::{ErrorCode, UserId};
@@ -14,13 +15,13 @@ use crate::rules::Rule;
 use crate::{Config, suspensions, tenants};
 
 const MODERATORS: &[&str] = &["moderator", "tenant_admin"];
-/// Rules are for admins alone: a classifier gets every message of the tenant.
+/// Only admins may manage rules, because a classifier receives every message of the tenant.
 const ADMINS: &[&str] = &["tenant_admin"];
-/// So many reports with the largest evidence fit into a reply.
+/// Maximum page size. This many reports with evidence of the maximum size fit in one reply.
 const PAGE_MAX: u16 = 50;
 
 pub(crate) struct Api {
-    pub(crate) site: Site,
+    pub(crate) context: ServiceContext,
     pub(crate) config: Config,
 }
 
@@ -85,8 +86,8 @@ impl Handler for Api {
             "rules" => self.rules(call).await,
             "set_rules" => self.set_rules(call).await,
             "audit" => self.audit(call).await,
-            // No route leads here: an edge asks for itself.
-            "poll_suspensions" => suspensions::poll(&self.site, call).await,
+            // Used by edges themselves. This operation has no public route.
+            "poll_suspensions" => suspensions::poll(&self.context, call).await,
             _ => Err(call.unknown()),
         }
     }
@@ -95,7 +96,7 @@ impl Handler for Api {
 impl Api {
     async fn report(&self, mut call: Call) -> Result<Reply, Refusal> {
         let (request, actor) = (call.json().await?, call.actor()?);
-        let id = intake::file(&self.site, &actor, request, self.config.reports_per_day).await?;
+        let id = intake::file(&self.context, &actor, request, self.config.reports_per_day).await?;
         Ok(Reply::json(201, &ReportCreated { report_id: id.to_string() }))
     }
 
@@ -103,52 +104,52 @@ impl Api {
         call.require(MODERATORS)?;
         let ReportsQuery { state, limit, cursor } = call.parameters()?;
         let (after, limit) = page(cursor, limit)?;
-        let page = Reports::of(&self.site, &call.head.tenant).page(state, after, limit).await?;
+        let page = Reports::of(&self.context, &call.head.tenant).page(state, after, limit).await?;
         Ok(Reply::json(200, &page))
     }
 
     async fn resolve(&self, mut call: Call) -> Result<Reply, Refusal> {
         call.require(MODERATORS)?;
         let (request, actor, id) = (call.json().await?, call.actor()?, call.path(0)?.parse()?);
-        Ok(Reply::json(200, &actions::resolve(&self.site, &actor, id, request).await?))
+        Ok(Reply::json(200, &actions::resolve(&self.context, &actor, id, request).await?))
     }
 
     async fn erase_evidence(&self, call: Call) -> Result<Reply, Refusal> {
         call.require(ADMINS)?;
         let (actor, id) = (call.actor()?, call.path(0)?.parse()?);
-        actions::erase_evidence(&self.site, &actor, &id).await?;
+        actions::erase_evidence(&self.context, &actor, &id).await?;
         Ok(Reply::empty())
     }
 
     async fn suspensions(&self, call: Call) -> Result<Reply, Refusal> {
         call.require(MODERATORS)?;
-        let list = Suspensions::of(&self.site, &call.head.tenant).list(unix_ms()).await?;
+        let list = Suspensions::of(&self.context, &call.head.tenant).list(unix_ms()).await?;
         Ok(Reply::json(200, &SuspensionList { suspensions: list }))
     }
 
     async fn suspend(&self, mut call: Call) -> Result<Reply, Refusal> {
         call.require(MODERATORS)?;
         let (request, actor, user) = (call.json().await?, call.actor()?, user_in_path(&call)?);
-        Ok(Reply::json(200, &suspensions::suspend(&self.site, &actor, user, request).await?))
+        Ok(Reply::json(200, &suspensions::suspend(&self.context, &actor, user, request).await?))
     }
 
     async fn lift(&self, call: Call) -> Result<Reply, Refusal> {
         call.require(MODERATORS)?;
         let (actor, user) = (call.actor()?, user_in_path(&call)?);
-        suspensions::lift(&self.site, &actor, &user).await?;
+        suspensions::lift(&self.context, &actor, &user).await?;
         Ok(Reply::empty())
     }
 
     async fn rules(&self, call: Call) -> Result<Reply, Refusal> {
         call.require(ADMINS)?;
-        let stored = tenants::read_rules(&self.site, &call.head.tenant).await?;
+        let stored = tenants::read_rules(&self.context, &call.head.tenant).await?;
         Ok(Reply::json(200, &RuleList { rules: stored.into_iter().map(|it| it.rule).collect() }))
     }
 
     async fn set_rules(&self, mut call: Call) -> Result<Reply, Refusal> {
         call.require(ADMINS)?;
         let (list, actor) = (call.json::<RuleList>().await?, call.actor()?);
-        tenants::write_rules(&self.site, &actor, &list.rules).await?;
+        tenants::write_rules(&self.context, &actor, &list.rules).await?;
         Ok(Reply::json(200, &list))
     }
 
@@ -156,7 +157,7 @@ impl Api {
         call.require(MODERATORS)?;
         let AuditQuery { limit, cursor } = call.parameters()?;
         let (after, limit) = page(cursor, limit)?;
-        let page = audit::page(&self.site, &call.head.tenant, after.as_ref(), limit).await?;
+        let page = audit::page(&self.context, &call.head.tenant, after.as_ref(), limit).await?;
         let next = page.get(usize::from(limit) - 1).map(|(id, _)| id.to_string());
         let entries: Vec<_> = page.into_iter().map(|(_, entry)| entry).collect();
         Ok(Reply::json(200, &AuditPage { entries, next }))
@@ -166,10 +167,10 @@ impl Api {
 fn page(cursor: Option<String>, limit: Option<u16>) -> Result<(Option<EntryId>, u16), Refusal> {
     let limit = limit.unwrap_or(PAGE_MAX);
     if !(1..=PAGE_MAX).contains(&limit) {
-        return Err(bad_request(format!("limit is not within 1 and {PAGE_MAX}")));
+        return Err(bad_request(format!("limit must be between 1 and {PAGE_MAX}")));
     }
     let after = cursor.map(|cursor| cursor.parse()).transpose();
-    Ok((after.map_err(|_| bad_request("cursor is not one that this API gave"))?, limit))
+    Ok((after.map_err(|_| bad_request("cursor was not issued by this API"))?, limit))
 }
 
 fn user_in_path(call: &Call) -> Result<UserId, Refusal> {

@@ -1,5 +1,5 @@
-//! Follows a shard's log, and starts a [check] for each message and edit of a tenant with
-//! rules. It waits for no table and no classifier itself.
+//! Follows a shard's log and starts a [check] for each message and edit of a tenant that has rules.
+//! The consumer itself never waits for a table or a classifier.
 
 mod batch;
 mod check;
@@ -18,7 +18,8 @@ use self::check::Check;
 use crate::rules::rates::RecentSends;
 use crate::tenants::Tenants;
 
-/// Older changes are not checked: a new consumer starts at the beginning of the log.
+/// Changes older than this are not checked, because a new consumer starts at the beginning of the
+/// log.
 const AGE_MS_MAX: u64 = 24 * 3_600_000;
 
 pub(crate) struct RuleConsumer {
@@ -45,15 +46,16 @@ impl Consumer for RuleConsumer {
         _: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
         let (seen, oldest_ms) = (Instant::now(), unix_ms().saturating_sub(AGE_MS_MAX));
-        let (site, mut started) = (&self.tenants.site, Vec::new());
+        let (context, mut started) = (&self.tenants.context, Vec::new());
         for change in &frame.changes {
             let (conversation, ts_ms) = (change.conversation, change.ts_ms);
             let Some(message) = content(change).filter(|_| ts_ms >= oldest_ms) else { continue };
-            let tenant = self.tenants.of(site.tenant_of(change).await?);
+            let tenant = self.tenants.of(context.tenant_of(change).await?);
             if tenant.cached_rules(seen).is_some_and(|set| set.rules().is_empty()) {
                 continue;
             }
-            // A salvage appends in one moment what was sent over a long time.
+            // Recovered messages do not count towards rates: a salvage appends in a burst what was
+            // sent over a long period.
             let earlier_ms = if message.revision.is_none() && !message.recovered {
                 self.sends.note(conversation, &message.sender, ts_ms)
             } else {
@@ -61,13 +63,13 @@ impl Consumer for RuleConsumer {
             };
             let (ver, message) = (change.ver, message.clone());
             let check = Check { conversation, ver, ts_ms, message, earlier_ms, seen };
-            started.extend(tenant.checks.start(&site.tasks, check.run(tenant.clone())).await);
+            started.extend(tenant.checks.start(&context.tasks, check.run(tenant.clone())).await);
         }
         Ok(self.batch.add(started))
     }
 }
 
-/// The message that a change sends or edits.
+/// Returns the message that a change sends or edits.
 fn content(change: &Change) -> Option<&Message> {
     let edited = if let Event::Revised(it) = &change.event { Some(&it.message) } else { None };
     edited.or(change.event.message()).filter(|message| !message.is_deleted())

@@ -1,14 +1,15 @@
-//! Moderation: users report messages, automatic rules check them after the commit, and moderators
-//! decide. It never stands in the path of a message. All its state rests in the tenant's zone.
+//! The moderation service. Users report messages, automatic rules check messages after they are
+//! committed, and moderators decide on the reports. The service is never on the delivery path of a
+//! message. All its state is stored in the tenant's zone.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`rules`] | a tenant's automatic rules, pure |
-//! | [`tenants`] | stores these, and holds what a node keeps for each tenant |
-//! | [`consumer`] | checks the messages and edits of the log |
-//! | [`reports`] | reports, their evidence, and moderators' actions |
-//! | [`suspensions`] | suspends users, and answers the edges' polls |
-//! | [`api`] | which role may ask for what |
+//! | [`rules`] | evaluates a tenant's automatic rules; no I/O |
+//! | [`tenants`] | stores the rules and holds a node's per-tenant state |
+//! | [`consumer`] | checks the messages and edits in the log |
+//! | [`reports`] | reports, their evidence, and moderator actions |
+//! | [`suspensions`] | suspends users and responds to the edges' polls |
+//! | [`api`] | the operations and the roles that they require |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -22,7 +23,7 @@ mod text;
 
 use std::sync::Arc;
 
-use service::{Service, Site, StartError};
+use service::{Service, ServiceContext, StartError};
 
 use crate::api::Api;
 use crate::consumer::RuleConsumer;
@@ -54,9 +55,9 @@ pub fn add_schemas(
 }
 
 /// # Errors
-/// None: every configuration that parses works.
-pub async fn start(site: Site, config: Config) -> Result<Service, StartError> {
-    let api = Api { site: site.clone(), config };
-    let tenants = Arc::new(Tenants::new(site));
+/// Never fails, because every configuration that parses is valid.
+pub async fn start(context: ServiceContext, config: Config) -> Result<Service, StartError> {
+    let api = Api { context: context.clone(), config };
+    let tenants = Arc::new(Tenants::new(context));
     Ok(Service::new().consumer(move || RuleConsumer::new(tenants.clone())).handler(api))
 }

@@ -1,5 +1,5 @@
-//! Reports, from users and from rules. A report is small and changes; its evidence is large and does
-//! not. Each stands in a journal of its own.
+//! Reports filed by users and by rules. A report is small and mutable, while its evidence is large
+//! and immutable, so they are stored in separate journals.
 
 pub(crate) mod actions;
 pub(crate) mod evidence;
@@ -8,7 +8,7 @@ pub(crate) mod intake;
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use service::Site;
+use service::ServiceContext;
 use service::journal::{EntryId, Journal};
 use wire::change::Message;
 use wire::command::Refusal;
@@ -17,7 +17,7 @@ use wire::{ConversationId, ErrorCode, TenantId, UserId};
 use self::evidence::Evidence;
 use crate::rules::Verdict;
 
-/// A page of one state looks through so many reports.
+/// Maximum number of reports scanned for one page that is filtered by state.
 const SCAN_MAX: u16 = 2_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -81,7 +81,7 @@ impl Report {
         }
     }
 
-    /// What the audit stream says of it.
+    /// Returns the `detail` object for audit entries about this report.
     pub(crate) fn detail(&self, id: &EntryId) -> Value {
         json!({
             "report_id": id.to_string(),
@@ -101,12 +101,12 @@ impl Report {
     }
 }
 
-/// A report as it is stored.
+/// The stored form of a report.
 #[derive(Clone, Serialize, Deserialize)]
 struct Row {
     report: Report,
     evidence: EntryId,
-    /// Set before a held message is posted again, so that the rules let it pass.
+    /// Set before a held message is posted again, so that the rules do not apply to it.
     is_approved: bool,
 }
 
@@ -139,12 +139,12 @@ pub(crate) struct Reports<'a> {
 }
 
 impl<'a> Reports<'a> {
-    pub(crate) fn of(site: &'a Site, tenant: &'a TenantId) -> Self {
-        let journal = |name| Journal::new(site, tenant, name);
+    pub(crate) fn of(context: &'a ServiceContext, tenant: &'a TenantId) -> Self {
+        let journal = |name| Journal::new(context, tenant, name);
         Self { rows: journal("reports"), evidence: journal("evidence") }
     }
 
-    /// Stores a report, once for its time and `name`.
+    /// Stores a report. Repeating the call with the same time and `name` has no effect.
     pub(crate) async fn file(
         &self,
         name: &str,
@@ -156,7 +156,8 @@ impl<'a> Reports<'a> {
         self.rows.append(report.ts_ms, name, &row).await
     }
 
-    /// Newest first. A page of one state may be short, or empty, before the end.
+    /// Returns a page of reports, newest first. A page filtered by state may be short or empty even
+    /// if more pages follow.
     pub(crate) async fn page(
         &self,
         state: Option<State>,

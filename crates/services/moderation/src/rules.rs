@@ -1,4 +1,4 @@
-//! A tenant's automatic rules: their form, their limits, and what they say of a message. Pure.
+//! A tenant's automatic rules: their format, their limits and their evaluation. Performs no I/O.
 
 mod links;
 pub(crate) mod rates;
@@ -86,15 +86,16 @@ impl Verdict {
     }
 }
 
-/// A rule as it is stored.
+/// The stored form of a rule.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct DatedRule {
     pub(crate) rule: Rule,
-    /// Older messages are exempt, so a replay of the log removes nothing that was allowed.
+    /// The time at which the rule took effect. Older messages are exempt, so replaying the log
+    /// removes nothing that was allowed when it was sent.
     pub(crate) since_ms: u64,
 }
 
-/// Dates the rules that replace `old`. An unchanged rule keeps its date.
+/// Adds start times to the rules that replace `old`. An unchanged rule keeps its start time.
 pub(crate) fn dated(rules: &[Rule], old: &[DatedRule], now_ms: u64) -> Vec<DatedRule> {
     let date = |rule: &Rule| {
         let kept = old.iter().find(|old| old.rule == *rule);
@@ -103,7 +104,7 @@ pub(crate) fn dated(rules: &[Rule], old: &[DatedRule], now_ms: u64) -> Vec<Dated
     rules.iter().map(date).collect()
 }
 
-/// A rule cannot be used. Nothing has changed.
+/// A rule is invalid. No state has changed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("rules[{index}]: {why}")]
 pub(crate) struct RuleError {
@@ -111,16 +112,17 @@ pub(crate) struct RuleError {
     why: &'static str,
 }
 
-/// A message, or an edit, as rules see it.
+/// The properties of a message or an edit that rules evaluate.
 pub(crate) struct Subject<'a> {
-    /// Empty when no server can read it.
+    /// Empty if the message is end-to-end encrypted.
     pub(crate) text: &'a str,
     pub(crate) ts_ms: u64,
-    /// See [`rates::RecentSends::note`]. Empty for an edit.
+    /// Timestamps of the sender's earlier messages; see [`rates::RecentSends::note`]. Empty for an
+    /// edit.
     pub(crate) earlier_ms: &'a [u64],
 }
 
-/// A checked [`Condition::Classifier`].
+/// A validated [`Condition::Classifier`].
 pub(crate) struct Classifier {
     pub(crate) uri: Uri,
     pub(crate) authorization: Option<HeaderValue>,
@@ -134,25 +136,25 @@ enum Matcher {
     Classifier(Classifier),
 }
 
-/// The rules of one tenant, compiled.
+/// The compiled rules of one tenant.
 #[derive(Default)]
 pub(crate) struct RuleSet {
     rules: Vec<DatedRule>,
-    /// One for each rule.
+    /// One matcher per rule.
     matchers: Vec<Matcher>,
 }
 
 impl RuleSet {
     pub(crate) fn compile(rules: Vec<DatedRule>) -> Result<Self, RuleError> {
         if rules.len() > RULES_MAX {
-            return Err(RuleError { index: RULES_MAX, why: "a tenant has at most 32 rules" });
+            return Err(RuleError { index: RULES_MAX, why: "a tenant may have at most 32 rules" });
         }
         let is_classifier = |matcher: &Matcher| matches!(matcher, Matcher::Classifier(_));
         let mut matchers = Vec::new();
         for (index, dated) in rules.iter().enumerate() {
             let matcher = Matcher::of(&dated.rule).map_err(|why| RuleError { index, why })?;
             if is_classifier(&matcher) && matchers.iter().any(is_classifier) {
-                return Err(RuleError { index, why: "a tenant has at most one classifier" });
+                return Err(RuleError { index, why: "a tenant may have at most one classifier" });
             }
             matchers.push(matcher);
         }
@@ -163,7 +165,7 @@ impl RuleSet {
         &self.rules
     }
 
-    /// The strictest rule that the message breaks. The classifier is not asked here.
+    /// Returns the strictest rule that the message violates. Does not call the classifier.
     pub(crate) fn broken_by(&self, subject: &Subject<'_>) -> Option<&Rule> {
         let folded = std::cell::LazyCell::new(|| words::fold(subject.text));
         let broken = self.in_force(subject.ts_ms).filter(|(_, matcher)| match matcher {
@@ -177,7 +179,7 @@ impl RuleSet {
         broken.map(|(rule, _)| rule).max_by_key(|rule| rule.action)
     }
 
-    /// The classifier for a message of this time.
+    /// Returns the classifier that applies to a message sent at `ts_ms`.
     pub(crate) fn classifier(&self, ts_ms: u64) -> Option<(&Rule, &Classifier)> {
         self.in_force(ts_ms).find_map(|(rule, matcher)| {
             let Matcher::Classifier(classifier) = matcher else { return None };
@@ -195,28 +197,30 @@ impl RuleSet {
 impl Matcher {
     fn of(rule: &Rule) -> Result<Self, &'static str> {
         if !crate::text::is_line(&rule.name, NAME_BYTES) {
-            return Err("name: wants one line of 1 to 64 bytes");
+            return Err("name: must be a single line of 1 to 64 bytes");
         }
         match &rule.when {
             Condition::Words { words } => Words::new(words).map(Self::Words),
             Condition::Links { deny, allow } => Links::new(deny, allow.as_deref()).map(Self::Links),
             Condition::Rate { messages, window_s } => {
                 if !(1..=rates::MESSAGES_MAX).contains(messages) {
-                    return Err("messages: not within 1 and 100");
+                    return Err("messages: must be between 1 and 100");
                 }
                 if !(1..=WINDOW_S_MAX).contains(window_s) {
-                    return Err("window_s: not within 1 and 3600");
+                    return Err("window_s: must be between 1 and 3600");
                 }
                 Ok(Self::Rate { messages: *messages, window_ms: window_s * 1_000 })
             }
             Condition::Classifier { url, threshold, token } => {
                 if !(0.0..=1.0).contains(threshold) {
-                    return Err("threshold: not within 0 and 1");
+                    return Err("threshold: must be between 0 and 1");
                 }
                 let bearer = token.as_ref().map(|token| format!("Bearer {token}").parse());
                 Ok(Self::Classifier(Classifier {
-                    uri: url.parse().map_err(|_| "url: not a URL")?,
-                    authorization: bearer.transpose().map_err(|_| "token: fits no header")?,
+                    uri: url.parse().map_err(|_| "url: not a valid URL")?,
+                    authorization: bearer
+                        .transpose()
+                        .map_err(|_| "token: not a valid header value")?,
                     threshold: *threshold,
                 }))
             }
@@ -243,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn the_strictest_broken_rule_counts() {
+    fn the_strictest_violated_rule_applies() {
         let rate = rule("hold", json!({"kind": "rate", "messages": 2, "window_s": 1}));
         let rules = [word("delete", "scam"), rate, word("flag", "darn")];
         let set = RuleSet::compile(dated(&rules, &[], 0)).unwrap();
@@ -254,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_spares_messages_that_are_older_than_itself() {
+    fn a_rule_does_not_apply_to_older_messages() {
         let first = dated(&[word("flag", "old")], &[], 100);
         let second = dated(&[word("delete", "new"), word("flag", "old")], &first, 200);
         let set = RuleSet::compile(second).unwrap();
@@ -263,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_that_cannot_work_is_named() {
+    fn the_error_identifies_the_invalid_rule() {
         let classifier = json!({"kind": "classifier", "url": "https://a.example", "threshold": 1});
         for when in [
             json!({"kind": "words", "words": []}),

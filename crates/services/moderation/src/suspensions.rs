@@ -1,4 +1,4 @@
-//! Suspends users and lifts suspensions. The edges enforce them: each polls the list.
+//! Suspends users and lifts suspensions. The edges poll the list and enforce it.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use serde::Deserialize;
 use serde_json::json;
 use service::suspensions::{Suspension, Suspensions};
-use service::{Call, Reply, Site, audit};
+use service::{Call, Reply, ServiceContext, audit};
 use tasks::clock::unix_ms;
 use wire::command::{Actor, Refusal};
 use wire::{ErrorCode, UserId};
@@ -26,7 +26,7 @@ pub(crate) struct SuspendUser {
 }
 
 pub(crate) async fn suspend(
-    site: &Site,
+    context: &ServiceContext,
     moderator: &Actor,
     user_id: UserId,
     SuspendUser { reason, duration_s }: SuspendUser,
@@ -37,40 +37,49 @@ pub(crate) async fn suspend(
     let until_ms = duration_s.map(|seconds| ts_ms + u64::from(seconds.get()) * 1_000);
     let detail = json!({"user_id": user_id, "reason": reason, "until_ms": until_ms});
     let suspension = Suspension { user_id, reason, by, ts_ms, until_ms };
-    Suspensions::of(site, &moderator.tenant).suspend(&suspension).await?;
-    audit::record(site, moderator, "user.suspend", detail).await?;
+    Suspensions::of(context, &moderator.tenant).suspend(&suspension).await?;
+    audit::record(context, moderator, "user.suspend", detail).await?;
     Ok(suspension)
 }
 
-pub(crate) async fn lift(site: &Site, moderator: &Actor, user: &UserId) -> Result<(), Refusal> {
+pub(crate) async fn lift(
+    context: &ServiceContext,
+    moderator: &Actor,
+    user: &UserId,
+) -> Result<(), Refusal> {
     check_other(moderator, user)?;
-    Suspensions::of(site, &moderator.tenant).lift(user).await?;
-    audit::record(site, moderator, "user.reinstate", json!({"user_id": user})).await
+    Suspensions::of(context, &moderator.tenant).lift(user).await?;
+    audit::record(context, moderator, "user.reinstate", json!({"user_id": user})).await
 }
 
-/// Otherwise a moderator could lift their own suspension before their edge learns of it.
+/// Rejects an action on the moderator's own account. Otherwise, moderators could lift their own
+/// suspension before their edge enforces it.
 fn check_other(moderator: &Actor, user: &UserId) -> Result<(), Refusal> {
     if moderator.user == *user {
-        return Err(Refusal::new(ErrorCode::Forbidden, "nobody decides on their own suspension"));
+        return Err(Refusal::new(
+            ErrorCode::Forbidden,
+            "moderators cannot change their own suspension",
+        ));
     }
     Ok(())
 }
 
 #[derive(Deserialize)]
 struct Poll {
-    /// The version that the edge has.
+    /// The version of the list that the edge already has.
     known: Option<u64>,
 }
 
-/// Answers an edge: 204 when its list is current.
-pub(crate) async fn poll(site: &Site, call: Call) -> Result<Reply, Refusal> {
+/// Handles an edge's poll. Responds with 204 if the edge's list is up to date.
+pub(crate) async fn poll(context: &ServiceContext, call: Call) -> Result<Reply, Refusal> {
     let Poll { known } = call.parameters()?;
-    let suspensions = Suspensions::of(site, &call.head.tenant);
+    let suspensions = Suspensions::of(context, &call.head.tenant);
     let version = suspensions.version().await?;
     if known == Some(version) {
         return Ok(Reply::empty());
     }
-    // A tenant's first request waits for this, and most tenants have never suspended anyone.
+    // Skip the read if possible: a tenant's first request waits for this poll, and most tenants
+    // have never suspended a user.
     let list = if version == 0 { Vec::new() } else { suspensions.list(unix_ms()).await? };
     let entry =
         |it: Suspension| (it.user_id, json!({"reason": it.reason, "until_ms": it.until_ms}));

@@ -1,14 +1,15 @@
-//! Stores each tenant's rules, and holds what a node keeps for a tenant across its shards.
+//! Stores each tenant's rules, and holds the per-tenant state that a node shares across its shards.
 
 pub(crate) mod checks;
 mod classifier;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
-use service::{Chosen, Site, audit};
+use service::{Chosen, ServiceContext, audit};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::command::{Actor, Refusal};
@@ -20,37 +21,37 @@ use crate::rules::{self, DatedRule, Rule, RuleSet};
 
 const TABLE: &str = "moderation";
 const RULES_KEY: &str = "rules";
-/// A node checks messages against rules that it began to read at most so long ago.
+/// Maximum age of cached rules, measured from the start of their read.
 const RULES_TTL: Duration = Duration::from_secs(2);
 
-/// The world bounds their number.
+/// The state of all tenants. Its size is bounded by the number of tenants in the world.
 pub(crate) struct Tenants {
-    pub(crate) site: Site,
+    pub(crate) context: ServiceContext,
     known: Mutex<HashMap<TenantId, Arc<Tenant>>>,
 }
 
 pub(crate) struct Tenant {
     pub(crate) id: TenantId,
-    pub(crate) site: Site,
+    pub(crate) context: ServiceContext,
     pub(crate) checks: Checks,
     pub(crate) classifier: ClassifierClient,
-    /// The rules, and when they expire.
+    /// The cached rules and their expiry time.
     cached: Mutex<Option<(Arc<RuleSet>, Instant)>>,
-    /// One read of the rules runs at a time.
+    /// Ensures that only one read of the rules runs at a time.
     reading: tokio::sync::Mutex<()>,
 }
 
 impl Tenants {
-    pub(crate) fn new(site: Site) -> Self {
-        Self { site, known: Mutex::default() }
+    pub(crate) fn new(context: ServiceContext) -> Self {
+        Self { context, known: Mutex::default() }
     }
 
     pub(crate) fn of(&self, id: TenantId) -> Arc<Tenant> {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         let tenant = known.entry(id).or_insert_with_key(|id| {
             Arc::new(Tenant {
                 id: id.clone(),
-                site: self.site.clone(),
+                context: self.context.clone(),
                 checks: Checks::new(),
                 classifier: ClassifierClient::new(),
                 cached: Mutex::default(),
@@ -62,12 +63,14 @@ impl Tenants {
 }
 
 impl Tenant {
-    /// The rules for a message that the consumer saw at `seen`, if that takes no read.
+    /// Returns the cached rules if they are valid for a message that the consumer received at
+    /// `seen`.
     pub(crate) fn cached_rules(&self, seen: Instant) -> Option<Arc<RuleSet>> {
         self.cached().clone().filter(|(_, expires)| seen < *expires).map(|(rules, _)| rules)
     }
 
-    /// As above, with a read if needed. While reads fail, the last rules count.
+    /// Like [`Self::cached_rules`], but reads the rules if necessary. While reads fail, the last
+    /// known rules stay in effect.
     pub(crate) async fn rules(&self, seen: Instant) -> Result<Arc<RuleSet>, Refusal> {
         if let Some(rules) = self.cached_rules(seen) {
             return Ok(rules);
@@ -77,7 +80,7 @@ impl Tenant {
             return Ok(rules);
         }
         let (began, last) = (Instant::now(), self.cached().clone().map(|(rules, _)| rules));
-        let (rules, as_of) = match (Box::pin(read_rules(&self.site, &self.id)).await, last) {
+        let (rules, as_of) = match (Box::pin(read_rules(&self.context, &self.id)).await, last) {
             (Ok(stored), Some(last)) if last.rules() == stored => (last, began),
             (Ok(stored), _) => (Arc::new(compile(stored)?), began),
             (Err(_), Some(last)) => (last, Instant::now()),
@@ -88,29 +91,36 @@ impl Tenant {
     }
 
     fn cached(&self) -> MutexGuard<'_, Option<(Arc<RuleSet>, Instant)>> {
-        self.cached.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cached.lock()
     }
 }
 
-pub(crate) async fn read_rules(site: &Site, tenant: &TenantId) -> Result<Vec<DatedRule>, Refusal> {
-    Ok(site.table(tenant, TABLE).get(RULES_KEY).await?.unwrap_or_default())
+pub(crate) async fn read_rules(
+    context: &ServiceContext,
+    tenant: &TenantId,
+) -> Result<Vec<DatedRule>, Refusal> {
+    Ok(context.table(tenant, TABLE).get(RULES_KEY).await?.unwrap_or_default())
 }
 
-/// Replaces a tenant's rules. Returns when every node's copy of the old ones has expired.
-pub(crate) async fn write_rules(site: &Site, admin: &Actor, new: &[Rule]) -> Result<(), Refusal> {
+/// Replaces a tenant's rules and waits until every node's cached copy of the old rules has expired.
+pub(crate) async fn write_rules(
+    context: &ServiceContext,
+    admin: &Actor,
+    new: &[Rule],
+) -> Result<(), Refusal> {
     let now_ms = unix_ms();
     let compiled = compile(rules::dated(new, &[], now_ms))?;
     if let Some((_, classifier)) = compiled.classifier(now_ms)
-        && let Some(tenancy) = site.world.tenancy(&admin.tenant)
+        && let Some(tenancy) = context.world.tenancy(&admin.tenant)
     {
-        site.egress.check(tenancy.zone, Chosen::ByUser, &classifier.uri).await?;
+        context.egress.check(tenancy.zone, Chosen::ByUser, &classifier.uri).await?;
     }
     let replace =
         |old: Option<Vec<_>>| Ok(Some(rules::dated(new, &old.unwrap_or_default(), now_ms)));
-    site.table(&admin.tenant, TABLE).update(RULES_KEY, replace).await?;
+    context.table(&admin.tenant, TABLE).update(RULES_KEY, replace).await?;
     let expired = tokio::time::sleep(RULES_TTL);
     let names: Vec<_> = new.iter().map(|rule| &rule.name).collect();
-    audit::record(site, admin, "rules.set", json!({"rules": names})).await?;
+    audit::record(context, admin, "rules.set", json!({"rules": names})).await?;
     expired.await;
     Ok(())
 }

@@ -1,13 +1,13 @@
-//! Limits of the short texts that reporters and moderators write.
+//! Validation of the short texts that reporters and moderators write.
 
 use wire::ErrorCode;
 use wire::command::Refusal;
 use wire::ids::is_unprintable;
 
-/// Of a report or a suspension.
+/// Maximum length of the reason for a report or a suspension.
 const REASON_BYTES: usize = 256;
 
-/// Whether a text is one printable line of at most this length.
+/// Returns whether `text` is a single non-blank printable line of at most `bytes_max` bytes.
 pub(crate) fn is_line(text: &str, bytes_max: usize) -> bool {
     !text.trim().is_empty() && text.len() <= bytes_max && !text.chars().any(is_unprintable)
 }
@@ -16,6 +16,6 @@ pub(crate) fn check_reason(reason: &str) -> Result<(), Refusal> {
     if is_line(reason, REASON_BYTES) {
         return Ok(());
     }
-    let message = format!("reason: wants one line of 1 to {REASON_BYTES} bytes");
+    let message = format!("reason: must be a single line of 1 to {REASON_BYTES} bytes");
     Err(Refusal::new(ErrorCode::BadRequest, message))
 }

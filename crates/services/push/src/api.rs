@@ -1,4 +1,4 @@
-//! The calls that edges pass on. A user reaches only their own registrations.
+//! Handles the push calls that edges forward. Users can access only their own registrations.
 
 use std::sync::Arc;
 
@@ -40,20 +40,23 @@ impl Api {
         id: DeviceId,
         registration: Registration,
     ) -> Result<Reply, Refusal> {
-        let (Shared { site, rosters, .. }, Actor { tenant, user, .. }) = (&*self.0, actor);
+        let (Shared { context, rosters, .. }, Actor { tenant, user, .. }) = (&*self.0, actor);
         registration.check().map_err(bad_request)?;
         if let Address::WebPush { subscription } = &registration.address {
-            let url =
-                subscription.endpoint.parse().map_err(|_| bad_request("the endpoint is no URL"))?;
-            let zone = site.world.zone_of(tenant).ok_or_else(|| bad_request("no such tenant"))?;
-            site.egress.check(zone.id, Chosen::ByUser, &url).await?;
+            let url = subscription
+                .endpoint
+                .parse()
+                .map_err(|_| bad_request("the endpoint is not a valid URL"))?;
+            let zone =
+                context.world.zone_of(tenant).ok_or_else(|| bad_request("no such tenant"))?;
+            context.egress.check(zone.id, Chosen::ByUser, &url).await?;
         }
-        let table = site.user_table(tenant, user);
-        // The roster comes first, so a user with a device is always in it.
+        let table = context.user_table(tenant, user);
+        // Update the roster first, so that every user with a device is in it.
         if table.get::<Devices>(Devices::KEY).await?.is_none() {
             rosters.add(tenant, user).await?;
         }
-        let region = site.world.region_name(site.node.region);
+        let region = context.world.region_name(context.node.region);
         let device = Device { registration, registered_ms: unix_ms(), region };
         let register = |devices: Option<Devices>| {
             let mut devices = devices.unwrap_or_default();
@@ -69,13 +72,14 @@ impl Api {
             devices.0.remove(id);
             Ok(devices.into_value())
         };
-        let table = self.0.site.user_table(&actor.tenant, &actor.user);
+        let table = self.0.context.user_table(&actor.tenant, &actor.user);
         table.update(Devices::KEY, remove).await.map(|_| Reply::empty())
     }
 
-    /// For the edge's `GET /v1/devices`. It never shows an address.
+    /// Lists the user's devices for the edge's `GET /v1/devices`. Push addresses are never
+    /// included.
     async fn devices(&self, actor: &Actor) -> Result<Reply, Refusal> {
-        let table = self.0.site.user_table(&actor.tenant, &actor.user);
+        let table = self.0.context.user_table(&actor.tenant, &actor.user);
         let devices: Devices = table.get(Devices::KEY).await?.unwrap_or_default();
         let listed = devices.0.iter().map(|(id, device)| {
             json!({
@@ -90,9 +94,9 @@ impl Api {
 }
 
 fn parse(body: Value) -> Result<Registration, Refusal> {
-    // serde would take a number for the index of a variant.
+    // serde would otherwise accept a number as a variant index.
     if !body["provider"].is_string() {
-        return Err(bad_request("the provider is fcm, apns or webpush"));
+        return Err(bad_request("the provider must be fcm, apns or webpush"));
     }
     serde_json::from_value(body).map_err(|error| bad_request(truncate_middle(&error.to_string())))
 }

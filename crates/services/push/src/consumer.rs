@@ -1,13 +1,14 @@
-//! The consumer `push`. It puts frames into the schedule and asks nobody. A task beside it starts
-//! the rounds that are due.
+//! The `push` consumer. It only adds frames to the schedule and makes no requests. A separate task
+//! starts the rounds that are due.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use conversation::log::LogFrame;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use lru::LruCache;
+use parking_lot::Mutex;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::clock::unix_ms;
 use tokio::sync::watch;
@@ -20,22 +21,25 @@ use crate::hold::{Hold, Holds};
 use crate::member_list::MemberList;
 use crate::round::RoundRunner;
 use crate::schedule::Schedule;
-use crate::shared::{Shared, lock};
+use crate::shared::Shared;
 
 const TICK_MS: u64 = 500;
 const TICK: Duration = Duration::from_millis(TICK_MS);
-/// Older frames notify nobody: a new consumer starts at the beginning of the log.
+/// Frames older than this cause no notifications, because a new consumer starts at the beginning of
+/// the log.
 const AGE_MS_MAX: u64 = 60 * 60 * 1000;
-/// Conversations in the schedule. When full, the consumer waits and lags.
+/// Maximum number of conversations in the schedule. When it is full, the consumer waits and falls
+/// behind.
 const PENDING_MAX: usize = 65_536;
 const AUDIENCES_CACHED: usize = 4_096;
-/// In all cached member lists of a shard.
+/// Maximum total number of members in a shard's cached member lists.
 const MEMBERS_CACHED: usize = 2 * CHANNEL_MEMBERS;
 
 pub(crate) struct Notifier {
     state: Arc<State>,
     holds: Holds,
-    /// The last slot in the schedule. The task ends when this is dropped.
+    /// The last slot added to the schedule. The task that runs the rounds ends when this sender is
+    /// dropped.
     slot: watch::Sender<Slot>,
     is_started: bool,
 }
@@ -43,8 +47,8 @@ pub(crate) struct Notifier {
 struct State {
     shared: Arc<Shared>,
     schedule: Mutex<Schedule<Hold>>,
-    /// The grace counts from the sight of a frame. So after a takeover the receipts that follow in
-    /// the log still cancel, and no wall clock matters.
+    /// Origin of the tick clock. The grace period starts when a frame is read, so receipts later in
+    /// the log still cancel a push after a takeover, and wall clocks do not matter.
     began: Instant,
 }
 
@@ -68,33 +72,34 @@ impl Consumer for Notifier {
         frame: Arc<LogFrame>,
         context: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
-        let has_work = !frame.receipts.is_empty() || frame.changes.iter().any(|it| matters(it));
+        let has_work = !frame.receipts.is_empty() || frame.changes.iter().any(|it| is_relevant(it));
         if !has_work || unix_ms().saturating_sub(frame.ts_ms) > AGE_MS_MAX {
             return Ok(Done::Now);
         }
-        let (state, tasks) = (&self.state, &self.state.shared.site.tasks);
+        let (state, tasks) = (&self.state, &self.state.shared.context.tasks);
         if !std::mem::replace(&mut self.is_started, true) {
             tasks.spawn_until_stop(
                 "push rounds",
                 state.clone().run(context.clone(), self.slot.subscribe()),
             );
         } else if self.slot.is_closed() && !tasks.is_stopping() {
-            return Err(ConsumerError::Failed("the task of the rounds has panicked".into()));
+            return Err(ConsumerError::Failed("the task that runs the rounds panicked".into()));
         }
-        while lock(&state.schedule).len() >= PENDING_MAX {
+        while state.schedule.lock().len() >= PENDING_MAX {
             tokio::time::sleep(TICK).await;
         }
         let tick = state.tick();
         let (hold, done) = self.holds.take(tick, tasks);
-        let mut schedule = lock(&state.schedule);
+        let mut schedule = state.schedule.lock();
         let was_idle = schedule.len() == 0;
-        for change in frame.changes.iter().filter(|it| matters(it)) {
+        for change in frame.changes.iter().filter(|it| is_relevant(it)) {
             schedule.entry(change.conversation, tick, &hold).event(&change.event);
         }
         for receipt in &frame.receipts {
             schedule.entry(receipt.conversation, tick, &hold).receipt(receipt);
         }
-        // A busy task wakes by its timer, and not for each frame.
+        // Wake the task only if it was idle. A busy task is woken by its timer instead of by every
+        // frame.
         self.slot.send_if_modified(|slot| {
             *slot = frame.slot;
             was_idle
@@ -103,7 +108,7 @@ impl Consumer for Notifier {
     }
 }
 
-fn matters(change: &Change) -> bool {
+fn is_relevant(change: &Change) -> bool {
     change.conversation.kind.is_chat()
         && matches!(
             change.event,
@@ -123,15 +128,15 @@ impl State {
         let mut ticks = tokio::time::interval_at(self.began, TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
-            let is_busy = lock(&self.schedule).len() > 0;
+            let is_busy = self.schedule.lock().len() > 0;
             tokio::select! {
                 changed = last_slot.changed() => if changed.is_err() { return },
                 Some((id, list)) = running.next() => {
                     lists.put(id, list);
-                    lock(&self.schedule).finish(id);
+                    self.schedule.lock().finish(id);
                 }
                 _ = ticks.tick(), if is_busy => {
-                    let due = lock(&self.schedule).due(self.tick());
+                    let due = self.schedule.lock().due(self.tick());
                     let slot = *last_slot.borrow();
                     for (id, round, hold) in due {
                         let runner = RoundRunner { shared, context, id, slot, hold };
@@ -144,7 +149,7 @@ impl State {
     }
 }
 
-/// The member lists between their rounds. When full, it drops the one that was used least recently.
+/// An LRU cache of member lists, kept between rounds.
 struct MemberLists {
     cached: LruCache<ConversationId, MemberList>,
     members: usize,

@@ -1,5 +1,6 @@
-//! Decides and sends the pushes of one user. Each function returns only when its pushes are sent,
-//! dropped for a reason, or durable in the retry queue. After a crash it runs again.
+//! Decides on and sends the pushes for one user. Each function returns only after its pushes have
+//! been sent, deliberately dropped, or stored durably in the retry queue. After a crash, it runs
+//! again.
 
 use futures_util::future::join_all;
 use tasks::clock::unix_ms;
@@ -16,7 +17,7 @@ use crate::schedule::Candidate;
 use crate::shared::{abandon, retrying};
 use crate::user_state::UserState;
 
-/// Tells the user of one of these messages. The cheap checks come first.
+/// Notifies the user of one of the missed messages. The cheapest checks run first.
 pub(crate) async fn notify(
     to: Recipient,
     conversation: ConversationId,
@@ -30,8 +31,8 @@ pub(crate) async fn notify(
     let Some(wanted) = retrying(|| to.choose(conversation, &missed)).await? else {
         return suppressed("unwanted");
     };
-    let (place, budget) = ((conversation, wanted.seq), to.shared.config.budget);
-    let charge = |state: &mut UserState| state.charge(place, budget, unix_ms());
+    let (message_ref, budget) = ((conversation, wanted.seq), to.shared.config.budget);
+    let charge = |state: &mut UserState| state.charge(message_ref, budget, unix_ms());
     if charge(&mut entries.state).is_none() {
         return suppressed("budget");
     }
@@ -42,39 +43,39 @@ pub(crate) async fn notify(
         return suppressed("budget");
     };
     if kind == Kind::Summary {
-        notification = bare(kind, place, notification.badge);
+        notification = bare(kind, message_ref, notification.badge);
     }
-    send_to_all(&to, &entries, place, &notification).await
+    send_to_all(&to, &entries, message_ref, &notification).await
 }
 
-/// Takes back the notification of a conversation that the user has read.
+/// Clears the notification for a conversation that the user has read.
 pub(crate) async fn clear(
     to: Recipient,
     conversation: ConversationId,
     read_seq: u64,
 ) -> Result<(), Refusal> {
-    let (mut entries, place) = (retrying(|| to.entries()).await?, (conversation, read_seq));
+    let (mut entries, message_ref) = (retrying(|| to.entries()).await?, (conversation, read_seq));
     entries.devices.0.retain(|_, device| device.registration.address.takes_silent_pushes());
-    if entries.devices.0.is_empty() || !entries.state.awaits(place) {
+    if entries.devices.0.is_empty() || !entries.state.awaits(message_ref) {
         return Ok(());
     }
     let (mut inbox, now_ms) = (retrying(|| to.inbox()).await?, unix_ms());
-    // The row of the receipt may not have reached the region of the user's stream.
+    // The receipt's row may not have reached the region of the user's stream yet.
     for line in inbox.iter_mut().filter(|line| line.conversation == conversation) {
         line.read_seq = line.read_seq.max(read_seq);
     }
     let unread_in =
         inbox.iter().rfind(|it| policy::unread(it, now_ms) > 0).map(|it| it.conversation);
-    let read = |state: &mut UserState| state.read(place, unread_in);
+    let read = |state: &mut UserState| state.read(message_ref, unread_in);
     if read(&mut entries.state) {
-        let notification = bare(Kind::Clear, place, policy::badge(&inbox, now_ms));
-        send_to_all(&to, &entries, place, &notification).await?;
+        let notification = bare(Kind::Clear, message_ref, policy::badge(&inbox, now_ms));
+        send_to_all(&to, &entries, message_ref, &notification).await?;
     }
-    // After the send, so that a crash repeats it.
+    // Update the state after sending, so that the send is repeated after a crash.
     retrying(|| update_state(&to, read)).await.map(drop)
 }
 
-/// Sends the pushes of the retry queue that are due by then.
+/// Sends the pushes in the retry queue that are due by `until_ms`.
 pub(crate) async fn retry(to: &Recipient, until_ms: u64) -> Result<(), Refusal> {
     let Entries { devices, queue, .. } = retrying(|| to.entries()).await?;
     let mut due = queue.map(|queue| queue.pushes).unwrap_or_default();
@@ -98,7 +99,8 @@ async fn retry_one(to: &Recipient, devices: &Devices, push: &Push) -> Option<Pus
     }
 }
 
-/// A receipt, a deletion, a mute or a block since the last attempt cancels the push.
+/// Rebuilds the notification for a retry. Returns `None` if a receipt, a deletion, a mute or a
+/// block has cancelled the push since the last attempt.
 async fn recompose(to: &Recipient, push: &Push) -> Result<Option<Notification>, Refusal> {
     let Push { kind, conversation, seq, .. } = *push;
     if kind != Kind::Message {
@@ -143,7 +145,7 @@ async fn send_to_all(
     update_queue(to, &[], &join_all(sends).await).await
 }
 
-/// Sends once. Returns the next attempt, if one is needed.
+/// Makes one attempt. Returns the push to retry, if a retry is needed.
 async fn attempt(
     to: &Recipient,
     registration: &Registration,
@@ -160,7 +162,7 @@ async fn attempt(
         Failure::Unavailable { retry_after } => retry_after,
         Failure::Unauthorized => {
             if push.failures == 0 {
-                tracing::warn!(%tenant, provider, "the provider refuses our credentials, retrying");
+                tracing::warn!(%tenant, provider, "the provider rejected our credentials, retrying");
             }
             None
         }

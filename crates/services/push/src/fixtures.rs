@@ -1,4 +1,4 @@
-//! Values for the unit tests.
+//! Fixtures for the unit tests.
 
 use topology::World;
 use wire::{ConversationId, UserId};

@@ -1,7 +1,8 @@
-//! Keeps a consumer's cursor before the frames whose work is not finished.
+//! Keeps a consumer's cursor from advancing past frames with unfinished work.
 //!
-//! The runner allows few open frames, and a grace spans thousands. So many frames share one hold,
-//! and only the first of them stays open. The cursor cannot pass that one, which covers the others.
+//! The consumer runner allows only a small window of unfinished frames, but a grace period spans
+//! thousands. Many frames therefore share one hold, and only the first of them is reported as
+//! unfinished. The cursor cannot pass that frame, which also protects the others.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock, Weak};
@@ -10,17 +11,17 @@ use service::Done;
 use tasks::Tasks;
 use tokio::sync::oneshot;
 
-/// Far below the runner's window. When full, new frames share the newest hold: slow work delays
-/// the cursor, but never the next frames.
+/// Maximum number of open holds, far below the runner's window. At the limit, new frames share the
+/// newest hold, so slow work delays the cursor but never the following frames.
 const OPEN_MAX: usize = 64;
 
-/// The cursor waits until all clones are dropped.
+/// Blocks the cursor until all clones are dropped.
 #[derive(Clone)]
 pub(crate) struct Hold(Arc<Link>);
 
 struct Link {
     _released: oneshot::Sender<()>,
-    /// An open hold keeps the later ones open, so that the newest can always be shared.
+    /// An open hold keeps all later holds open, so that the newest one can always be shared.
     next: OnceLock<Arc<Link>>,
 }
 
@@ -38,7 +39,8 @@ pub(crate) struct Holds {
 }
 
 impl Holds {
-    /// A hold for the frame at hand, and the answer to the runner. Frames of one tick share a hold.
+    /// Returns a hold for the current frame and the frame's result for the runner. Frames in the
+    /// same tick share a hold.
     pub(crate) fn take(&mut self, tick: u64, tasks: &Tasks) -> (Hold, Done) {
         while self.open.front().is_some_and(|link| link.strong_count() == 0) {
             self.open.pop_front();
@@ -60,7 +62,8 @@ impl Holds {
         let tasks = tasks.clone();
         let done = async move {
             let _ = released.await;
-            // A stop drops unfinished work. The next owner must see those frames again.
+            // Shutdown drops unfinished work. Never report it as done, because the next owner must
+            // process those frames again.
             if tasks.is_stopping() {
                 std::future::pending::<()>().await;
             }
@@ -84,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn stuck_work_keeps_the_cursor_but_never_fills_the_window() {
+    fn stuck_work_blocks_the_cursor_but_never_fills_the_window() {
         let (mut holds, tasks) = (Holds::default(), Tasks::new("test"));
         let (stuck, first) = holds.take(0, &tasks);
         let mut open = vec![first];
@@ -99,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn work_that_a_stop_drops_is_not_done() {
+    fn work_dropped_at_shutdown_is_not_reported_as_done() {
         let tasks = Tasks::new("test");
         let (hold, mut done) = Holds::default().take(0, &tasks);
         tasks.begin_stop();

@@ -1,14 +1,15 @@
-//! Notifies devices of messages that none of their user's devices has received. It reads the shard
-//! log and sends to FCM, APNs and Web Push. It never delays a commit, and stores no message text.
+//! The push service. It notifies devices of messages that none of the user's devices has received.
+//! It reads the shard log and sends to FCM, APNs and Web Push. It never delays a commit and stores
+//! no message text.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | `api`, `registration`, `roster` | devices register; a tenant knows which users have done so |
-//! | `consumer`, `schedule`, `hold` | messages wait for the grace, and the cursor waits for them |
-//! | `round`, `member_list` | the due messages of a conversation find their recipients |
-//! | `recipient`, `policy`, `user_state` | mutes, blocks, badge and budget of one user |
-//! | `delivery`, `notification`, `provider` | the push leaves |
-//! | `retrier`, `retry_queue` | a failed push is sent again |
+//! | `api`, `registration`, `roster` | device registration, and each tenant's set of registered users |
+//! | `consumer`, `schedule`, `hold` | delay messages for the grace period and hold back the cursor until they are handled |
+//! | `round`, `member_list` | find the recipients of a conversation's due messages |
+//! | `recipient`, `policy`, `user_state` | one user's mutes, blocks, badge and budget |
+//! | `delivery`, `notification`, `provider` | build and send the push |
+//! | `retrier`, `retry_queue` | retry failed pushes |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -35,14 +36,15 @@ mod user_state;
 
 use std::sync::Arc;
 
-use service::{Service, Site, StartError};
+use service::{Service, ServiceContext, StartError};
 
 pub use config::Config;
 
 /// # Errors
-/// When a key cannot be read, or the config names a zone that the world lacks.
-pub async fn start(site: Site, config: Config) -> Result<Service, StartError> {
-    let shared = Arc::new(shared::Shared::new(site, config).map_err(StartError)?);
+/// Fails if a key cannot be read or the configuration names a zone that does not exist in the
+/// world.
+pub async fn start(context: ServiceContext, config: Config) -> Result<Service, StartError> {
+    let shared = Arc::new(shared::Shared::new(context, config).map_err(StartError)?);
     let (for_messages, for_retries) = (shared.clone(), shared.clone());
     Ok(Service::new()
         .consumer(move || consumer::Notifier::new(for_messages.clone()))

@@ -1,4 +1,4 @@
-//! Picks the members of a conversation who are worth a lookup. Pure.
+//! Selects the members of a conversation whose push settings need to be looked up. Performs no I/O.
 
 use std::collections::{HashMap, HashSet};
 
@@ -6,9 +6,10 @@ use wire::UserId;
 
 use crate::schedule::{Candidate, Round};
 
-/// With more members, a conversation looks each of them up once per cooldown.
+/// In a conversation with more members than this, each member is looked up at most once per
+/// cooldown.
 const SMALL_MEMBERS_MAX: usize = 100;
-/// A read ends it early, and a mention ignores it.
+/// Length of the cooldown. Reading the conversation ends it early, and a mention bypasses it.
 const COOLDOWN_MS: u64 = 10 * 60 * 1000;
 
 pub(crate) struct MemberList(HashMap<UserId, Member>);
@@ -19,7 +20,7 @@ struct Member {
 }
 
 impl MemberList {
-    /// Takes each member with their first seq.
+    /// Creates the list from each member and the first seq that they may read.
     pub(crate) fn new(members: impl IntoIterator<Item = (UserId, u64)>) -> Self {
         let member = |(user, joined_seq)| (user, Member { joined_seq, cooldown_until_ms: 0 });
         Self(members.into_iter().map(member).collect())
@@ -45,7 +46,8 @@ impl MemberList {
         }
     }
 
-    /// The members to look up, each with the messages that they missed. Starts their cooldown.
+    /// Returns the members to look up, each with the messages that they missed, and starts their
+    /// cooldown.
     pub(crate) fn select<'a>(
         &mut self,
         round: &'a Round,
@@ -83,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_conversation_looks_a_member_up_again_only_for_a_reason() {
+    fn a_large_conversation_repeats_a_lookup_only_after_a_mention_a_read_or_the_cooldown() {
         let mut large = list(1_000);
         let mut lookups = |round: Round, now_ms| {
             large.apply(&round);

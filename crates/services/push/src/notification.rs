@@ -1,4 +1,4 @@
-//! What a device is told, whichever provider carries it. Pure.
+//! The content of a notification, independent of the provider. Performs no I/O.
 
 use data_encoding::BASE64URL_NOPAD;
 use ring::digest::{SHA256, digest};
@@ -7,9 +7,10 @@ use wire::ConversationId;
 use wire::message::Body;
 use wire::person::PushPreview;
 
-/// Providers keep a push so long for a device that is off, and retries end after it.
+/// Time for which providers keep a push for an offline device. Retries also stop after this time.
 pub(crate) const TTL_S: u64 = 24 * 60 * 60;
-/// With these, every payload fits 4 KiB: JSON takes at most six bytes for a character.
+/// These two limits keep every payload within 4 KiB, since JSON needs at most six bytes per
+/// character.
 const BODY_CHARS_MAX: usize = 240;
 const NAME_CHARS_MAX: usize = 64;
 
@@ -17,13 +18,13 @@ const NAME_CHARS_MAX: usize = 64;
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Kind {
     Message,
-    /// Stands for all messages past the budget.
+    /// A single notification that represents all messages over the budget.
     Summary,
-    /// Silent: the user has read the conversation up to `seq`.
+    /// A silent push indicating that the user has read the conversation up to `seq`.
     Clear,
 }
 
-/// Its JSON is the payload of a Web Push.
+/// A notification. Its JSON form is the Web Push payload.
 #[derive(Clone, Serialize)]
 pub(crate) struct Notification {
     #[serde(rename = "type")]
@@ -32,7 +33,7 @@ pub(crate) struct Notification {
     conversation_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) seq: Option<u64>,
-    /// The collapse id: a notification replaces an earlier one with the same tag.
+    /// The collapse id. A notification replaces an earlier one with the same tag.
     pub(crate) tag: String,
     pub(crate) badge: u32,
     #[serde(flatten)]
@@ -41,7 +42,7 @@ pub(crate) struct Notification {
 
 #[derive(Clone, Default, Serialize)]
 pub(crate) struct Content {
-    /// A group's name.
+    /// The group's name.
     #[serde(skip_serializing_if = "Option::is_none")]
     title: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,7 +52,7 @@ pub(crate) struct Content {
 }
 
 impl Content {
-    /// Of an encrypted message not even names are shown.
+    /// Builds the visible content. For an encrypted message, even the names are omitted.
     pub(crate) fn new(group: Option<&str>, sender: &str, body: &Body) -> Self {
         let cut = |text: &str, chars| text.chars().take(chars).collect::<String>();
         body.text().map_or_else(Self::default, |text| Self {
@@ -88,7 +89,7 @@ impl Notification {
         limited
     }
 
-    /// Title and body, for a phone that shows the push without asking the app.
+    /// Returns the title and body for a phone that displays the push without involving the app.
     pub(crate) fn alert(&self) -> serde_json::Value {
         let Content { title, sender, body } = &self.content;
         let plain = if self.kind == Kind::Summary { "New messages" } else { "New message" };
@@ -103,7 +104,7 @@ impl Notification {
     }
 }
 
-/// 32 characters of base64url, which all three providers take.
+/// Returns a tag of 32 base64url characters, a format that all three providers accept.
 fn tag(of: &str) -> String {
     BASE64URL_NOPAD.encode(&digest(&SHA256, of.as_bytes()).as_ref()[..24])
 }
@@ -122,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_shows_no_more_than_its_preview_and_nothing_of_an_encrypted_message() {
+    fn a_payload_respects_its_preview_level_and_hides_encrypted_messages() {
         let shows = |body: &Body, preview| {
             ["Ann Lee", "the secret"].map(|it| payload("Ann Lee", body, preview).contains(it))
         };

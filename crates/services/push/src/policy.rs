@@ -1,4 +1,4 @@
-//! What a user wants to be told, and how much of it may be shown. Pure.
+//! Decides which messages a user is notified of and how much of them may be shown. Performs no I/O.
 
 use topology::World;
 use topology::world::{Transit, Zone};
@@ -8,7 +8,8 @@ use wire::person::{ConversationSettings, Notify, PushPreview};
 
 use crate::schedule::Candidate;
 
-/// The message to notify a user of: the newest that mentions them, else the newest.
+/// Chooses the message to notify a user of: the newest one that mentions them, or else the newest
+/// one.
 pub(crate) fn choose<'a>(
     missed: &'a [Candidate],
     user: &UserId,
@@ -25,7 +26,7 @@ pub(crate) fn choose<'a>(
     }
 }
 
-/// Counts the unread messages that the user wants to be told of.
+/// Counts the unread messages that the user's notification settings include.
 pub(crate) fn unread(line: &InboxItem, now_ms: u64) -> u64 {
     let all = line.head_seq.saturating_sub(line.read_seq);
     match level(line.settings, now_ms) {
@@ -37,7 +38,7 @@ pub(crate) fn unread(line: &InboxItem, now_ms: u64) -> u64 {
 
 pub(crate) fn badge(lines: &[InboxItem], now_ms: u64) -> u32 {
     let sum: u64 = lines.iter().map(|line| unread(line, now_ms)).sum();
-    // Android takes a signed number.
+    // Android expects a signed integer.
     i32::try_from(sum).unwrap_or(i32::MAX).unsigned_abs()
 }
 
@@ -45,8 +46,8 @@ fn level(settings: ConversationSettings, now_ms: u64) -> Notify {
     if now_ms < settings.muted_until_ms { Notify::None } else { settings.notify }
 }
 
-/// A provider stores pushes where it likes. So a pinned zone shows nothing, unless its operator
-/// allows more.
+/// Returns a zone's default preview level. Providers may store pushes anywhere, so a pinned zone
+/// shows no content unless its operator allows more.
 pub(crate) fn default_preview(world: &World, zone: &Zone) -> PushPreview {
     let is_pinned = zone.transit == Transit::Deny || zone.regions.len() < world.regions.len();
     if is_pinned { PushPreview::None } else { PushPreview::Full }

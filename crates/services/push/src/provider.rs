@@ -1,4 +1,5 @@
-//! The three providers. Each turns a notification into one request, and the answer into an outcome.
+//! The three push providers. Each converts a notification to one request, and the response to an
+//! outcome.
 
 pub(crate) mod apns;
 pub(crate) mod client;

@@ -1,5 +1,5 @@
-//! Reads what a push to one user needs. Every query runs as that user, so a push never shows more
-//! than they may read.
+//! Reads the data needed for a push to one user. Every query runs as that user, so a push never
+//! reveals more than they may read.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,15 +28,15 @@ pub(crate) struct Recipient {
     pub(crate) table: Table,
 }
 
-/// The entries of push in a user's table.
+/// The push service's entries in a user's table.
 pub(crate) struct Entries {
     pub(crate) devices: Devices,
     pub(crate) state: UserState,
     pub(crate) queue: Option<RetryQueue>,
 }
 
-/// A message that the user wants to be told of.
-pub(crate) struct Wanted {
+/// The message that a user is to be notified of.
+pub(crate) struct ChosenMessage {
     conversation: ConversationId,
     pub(crate) seq: u64,
     preview: PushPreview,
@@ -44,7 +44,7 @@ pub(crate) struct Wanted {
 
 impl Recipient {
     pub(crate) fn new(shared: Arc<Shared>, actor: Actor) -> Self {
-        Self { table: shared.site.user_table(&actor.tenant, &actor.user), shared, actor }
+        Self { table: shared.context.user_table(&actor.tenant, &actor.user), shared, actor }
     }
 
     pub(crate) async fn entries(&self) -> Result<Entries, Refusal> {
@@ -57,12 +57,13 @@ impl Recipient {
         })
     }
 
-    /// Applies a suspension, mutes and blocks. The stream's owner answers from memory.
+    /// Chooses the message to notify the user of, applying suspensions, mutes and blocks. The owner
+    /// of the user's stream serves these queries from memory.
     pub(crate) async fn choose(
         &self,
         conversation: ConversationId,
         missed: &[Candidate],
-    ) -> Result<Option<Wanted>, Refusal> {
+    ) -> Result<Option<ChosenMessage>, Refusal> {
         let user = &self.actor.user;
         if self.shared.is_suspended(&self.actor.tenant, user).await? {
             return Ok(None);
@@ -70,18 +71,22 @@ impl Recipient {
         let (person, settings) = tokio::try_join!(self.person(user), self.settings(conversation))?;
         let private = person.private.ok_or_else(unreadable)?;
         let chosen = policy::choose(missed, user, settings, &private.blocked, unix_ms());
-        Ok(chosen.map(|it| Wanted {
+        Ok(chosen.map(|it| ChosenMessage {
             conversation,
             seq: it.seq,
             preview: private.settings.push_preview,
         }))
     }
 
-    /// None when the message is read or deleted by now, or the user has left.
-    pub(crate) async fn compose(&self, wanted: &Wanted) -> Result<Option<Notification>, Refusal> {
-        let Wanted { conversation, seq, preview } = *wanted;
+    /// Builds the notification. Returns `None` if the message has since been read or deleted, or if
+    /// the user has left.
+    pub(crate) async fn compose(
+        &self,
+        wanted: &ChosenMessage,
+    ) -> Result<Option<Notification>, Refusal> {
+        let ChosenMessage { conversation, seq, preview } = *wanted;
         let (message, inbox) = tokio::try_join!(self.message(conversation, seq), self.inbox())?;
-        // The inbox of a new member may still lack the line.
+        // A new member's inbox may not contain the conversation yet.
         let line = inbox.iter().find(|line| line.conversation == conversation);
         let Some(message) = message.filter(|_| line.is_none_or(|line| line.read_seq < seq)) else {
             return Ok(None);
@@ -89,17 +94,17 @@ impl Recipient {
         let sender = self.name_of(&message.sender).await?;
         let content =
             Content::new(line.and_then(|it| it.name.as_deref()), &sender, &message.draft.body);
-        // A badge of 0 would wipe the notification on iOS.
+        // A badge of 0 would clear the notification on iOS.
         let badge = policy::badge(&inbox, unix_ms()).max(1);
         Ok(Some(
             Notification::new(Kind::Message, conversation, seq, badge, content).limited_to(preview),
         ))
     }
 
-    /// The conversations that were active last. Only these count for the badge.
+    /// Returns the most recently active conversations. Only these count towards the badge.
     pub(crate) async fn inbox(&self) -> Result<Vec<InboxItem>, Refusal> {
         let query = Query::Recent { after: None, limit: INBOX_PAGE_MAX };
-        let answer = self.ask_stream(&self.actor.user, query).await?;
+        let answer = self.query_user_stream(&self.actor.user, query).await?;
         if let Answer::Recent { lines, .. } = answer { Ok(lines) } else { Err(unreadable()) }
     }
 
@@ -110,7 +115,7 @@ impl Recipient {
     ) -> Result<Option<Message>, Refusal> {
         let query = Query::History { before: None, after: Some(seq - 1), limit: 1, notes: false };
         let answer =
-            match self.shared.site.query(conversation, Some(self.actor.clone()), query).await {
+            match self.shared.context.query(conversation, Some(self.actor.clone()), query).await {
                 Err(refusal)
                     if matches!(refusal.code, ErrorCode::NotAMember | ErrorCode::NotFound) =>
                 {
@@ -132,7 +137,7 @@ impl Recipient {
         seq: u64,
     ) -> Result<bool, Refusal> {
         let receipts =
-            self.shared.site.store.delivered(conversation, Some(self.actor.user.clone()));
+            self.shared.context.store.delivered(conversation, Some(self.actor.user.clone()));
         Ok(receipts.await.map_err(unavailable)?.iter().any(|receipt| receipt.seq >= seq))
     }
 
@@ -140,10 +145,11 @@ impl Recipient {
         &self,
         conversation: ConversationId,
     ) -> Result<ConversationSettings, Refusal> {
-        // No query asks for one line. This one skips those before it.
+        // There is no query for a single inbox line, so start a page just before this conversation.
         let before = u128::from_be_bytes(conversation.unique).checked_sub(1);
         let after = before.map(|it| ConversationId { unique: it.to_be_bytes(), ..conversation });
-        let answer = self.ask_stream(&self.actor.user, Query::Inbox { after, limit: 0 }).await?;
+        let answer =
+            self.query_user_stream(&self.actor.user, Query::Inbox { after, limit: 0 }).await?;
         let Answer::Inbox { lines, .. } = answer else { return Err(unreadable()) };
         let line = lines.iter().find(|line| line.conversation == conversation);
         Ok(line.map(|line| line.settings).unwrap_or_default())
@@ -151,7 +157,8 @@ impl Recipient {
 
     async fn name_of(&self, user: &UserId) -> Result<String, Refusal> {
         let load = async {
-            // The loss of the sender's home must not delay the push for long.
+            // Fall back to the user id: an outage of the sender's home region must not delay the
+            // push for long.
             let name =
                 self.person(user).await.map(|it| it.profile.display_name).unwrap_or_default();
             Ok(if name.is_empty() { user.to_string() } else { name.to_string() })
@@ -160,15 +167,15 @@ impl Recipient {
     }
 
     async fn person(&self, user: &UserId) -> Result<Box<PersonView>, Refusal> {
-        let answer = self.ask_stream(user, Query::Person { user: user.clone() }).await?;
+        let answer = self.query_user_stream(user, Query::Person { user: user.clone() }).await?;
         if let Answer::Person(person) = answer { Ok(person) } else { Err(unreadable()) }
     }
 
-    async fn ask_stream(&self, of: &UserId, query: Query) -> Result<Answer, Refusal> {
-        let site = &self.shared.site;
-        let stream = site.world.user_stream_id(&self.actor.tenant, of);
+    async fn query_user_stream(&self, of: &UserId, query: Query) -> Result<Answer, Refusal> {
+        let context = &self.shared.context;
+        let stream = context.world.user_stream_id(&self.actor.tenant, of);
         let stream = stream.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant"))?;
-        site.query(stream, Some(self.actor.clone()), query).await
+        context.query(stream, Some(self.actor.clone()), query).await
     }
 }
 

@@ -1,4 +1,4 @@
-//! Where a device receives pushes, and what it wants to be shown. Pure.
+//! Device registrations: where a device receives pushes and what they may show. Performs no I/O.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use wire::DeviceId;
 use wire::person::PushPreview;
 
-/// Registrations of one user. One more replaces the oldest.
+/// Maximum number of registrations per user. A further one replaces the oldest.
 const DEVICES_MAX: usize = 16;
 const ADDRESS_BYTES_MAX: usize = 2_048;
 
@@ -24,7 +24,8 @@ pub(crate) struct Registration {
     pub(crate) quiet_hours: Option<QuietHours>,
 }
 
-/// It has no `Debug`: an address is a secret, and must not reach a log.
+/// A device's push address. It is a secret and does not implement `Debug`, so that it cannot be
+/// logged.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "provider", rename_all = "lowercase", deny_unknown_fields)]
 pub(crate) enum Address {
@@ -37,7 +38,7 @@ pub(crate) enum Address {
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Environment {
     Production,
-    /// An app's entitlement calls it `development`.
+    /// Called `development` in an app's entitlements.
     #[serde(alias = "development")]
     Sandbox,
 }
@@ -55,12 +56,13 @@ pub(crate) struct Keys {
     auth: String,
 }
 
-/// Local times as `22:00`. `from` is inclusive, `to` is exclusive and may be on the next day.
+/// A range of local times such as `22:00`. `from` is inclusive. `to` is exclusive and may fall on
+/// the next day.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct QuietHours {
     from: String,
     to: String,
-    /// An IANA name.
+    /// An IANA time zone name.
     time_zone: String,
 }
 
@@ -68,30 +70,34 @@ pub(crate) struct QuietHours {
 pub(crate) struct Device {
     pub(crate) registration: Registration,
     pub(crate) registered_ms: u64,
-    /// The region that took the registration.
+    /// The region that accepted the registration.
     pub(crate) region: String,
 }
 
-/// All registrations of a user. They share one key, because each key ever used takes room in a table.
+/// All registrations of a user. They are stored under one key, because every key that has ever been
+/// used occupies space in a table.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Devices(pub(crate) BTreeMap<DeviceId, Device>);
 
 impl Registration {
-    /// The error tells the client what is wrong.
+    /// Validates the registration. The error is a message for the client.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
-        let require = |holds: bool, mistake| if holds { Ok(()) } else { Err(mistake) };
+        let require = |holds: bool, error| if holds { Ok(()) } else { Err(error) };
         let has_hours = self.quiet_hours.as_ref().is_none_or(|hours| hours.parse().is_some());
-        require(has_hours, "quiet hours take two times as HH:MM, and an IANA time zone")?;
+        require(has_hours, "quiet hours require two times as HH:MM and an IANA time zone")?;
         match &self.address {
-            Address::Fcm { token } => require(is_word(token, b"-_:."), "this is no FCM token"),
-            // The token goes into a path, and the topic into a header.
+            Address::Fcm { token } => require(is_word(token, b"-_:."), "invalid FCM token"),
+            // The token is used in a URL path and the topic in a header.
             Address::Apns { token, topic, .. } => {
-                require(is_word(token, b"-_"), "this is no APNs device token")?;
-                require(is_word(topic, b"-_."), "the topic is no bundle id")
+                require(is_word(token, b"-_"), "invalid APNs device token")?;
+                require(is_word(topic, b"-_."), "the topic is not a valid bundle id")
             }
             Address::WebPush { subscription: Subscription { endpoint, keys } } => {
                 require(endpoint.len() <= ADDRESS_BYTES_MAX, "the endpoint is too long")?;
-                require(keys.decode().is_some(), "p256dh takes 65 bytes and auth 16, in base64url")
+                require(
+                    keys.decode().is_some(),
+                    "p256dh must be 65 bytes and auth 16 bytes, in base64url",
+                )
             }
         }
     }
@@ -115,16 +121,17 @@ impl Address {
         }
     }
 
-    /// Safari revokes a subscription after three pushes that show nothing.
+    /// Returns `false` for Web Push, because Safari revokes a subscription after three pushes that
+    /// display nothing.
     pub(crate) fn takes_silent_pushes(&self) -> bool {
         !matches!(self, Self::WebPush { .. })
     }
 }
 
 impl Keys {
-    /// The browser's public key and its authentication secret.
+    /// Returns the browser's public key and authentication secret.
     pub(crate) fn decode(&self) -> Option<([u8; 65], [u8; 16])> {
-        // Many clients use `btoa`, which pads and has the standard alphabet.
+        // Many clients use `btoa`, which adds padding and uses the standard alphabet.
         let bytes = |text: &str| {
             let text = text.strip_suffix("==").or(text.strip_suffix('=')).unwrap_or(text);
             BASE64URL_NOPAD.decode(text.replace('+', "-").replace('/', "_").as_bytes()).ok()
@@ -153,7 +160,8 @@ impl Devices {
     pub(crate) const KEY: &str = "push/devices";
 
     pub(crate) fn register(&mut self, id: DeviceId, device: Device) {
-        // An app that was installed again may keep its address under a new name. It must ring once.
+        // A reinstalled app may register the same address under a new device id. It must be
+        // notified only once.
         let address = &device.registration.address;
         self.0.retain(|other, known| *other != id && known.registration.address != *address);
         if self.0.len() >= DEVICES_MAX {
@@ -165,12 +173,13 @@ impl Devices {
         self.0.insert(id, device);
     }
 
-    /// Removes an address that its provider found dead at `dead_ms`, unless it was registered later.
+    /// Removes an address that its provider reported as invalid at `dead_ms`, unless it was
+    /// registered after that time.
     pub(crate) fn remove_dead(&mut self, address: &Address, dead_ms: u64) {
         self.0.retain(|_, it| it.registration.address != *address || it.registered_ms > dead_ms);
     }
 
-    /// The value for the table; none deletes the key.
+    /// Returns the value to store in the table. `None` deletes the key.
     pub(crate) fn into_value(self) -> Option<Self> {
         (!self.0.is_empty()).then_some(self)
     }
@@ -216,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_counts_once_and_the_oldest_device_makes_room() {
+    fn an_address_is_stored_once_and_the_oldest_device_is_evicted() {
         let mut devices = Devices::default();
         for n in 0..20 {
             devices.register(format!("d{n}").parse().unwrap(), device(&format!("t{n}"), n));
@@ -227,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_field_is_refused_except_in_a_browsers_subscription() {
+    fn an_unknown_field_is_rejected_except_in_a_browser_subscription() {
         let subscription =
             json!({"endpoint": "e", "expirationTime": null, "keys": {"p256dh": "", "auth": ""}});
         let mut body =

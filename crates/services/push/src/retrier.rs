@@ -1,8 +1,9 @@
-//! The consumer `push-retries`. A write of a user's retry queue is a change in the log, and sets a timer
-//! here. The cursor waits at that change, so the next owner sets the same timer. Each attempt writes
-//! the retry queue again, which moves the cursor on. Nobody polls a table.
+//! The `push-retries` consumer. Each write to a user's retry queue appears as a change in the log
+//! and sets a timer here. The cursor stays at that change, so the next owner sets the same timer.
+//! Each attempt rewrites the retry queue, which lets the cursor advance. No table is polled.
 //!
-//! It has a cursor of its own: one that waits for minutes would repeat all other pushes after a crash.
+//! This consumer has its own cursor, because a shared cursor that waits for minutes would repeat
+//! all other pushes after a crash.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -25,19 +26,21 @@ use crate::retry_queue::RetryQueue;
 use crate::shared::{Shared, abandon};
 
 const TICK: Duration = Duration::from_millis(500);
-/// Frames of this span share a hold, so that the open holds cover the longest backoff.
+/// Frames within this interval share a hold, so that the open holds can span the longest backoff.
 const HOLD_MS: u64 = 10_000;
-/// Users of one shard with a retry queue, and writes on their way. When full, the consumer lags.
+/// Maximum number of users per shard with a retry queue, and (below) of writes queued for the timer
+/// task. At either limit, the consumer falls behind.
 const TIMERS_MAX: usize = 262_144;
 const WRITES_MAX: usize = 256;
 
-/// A user's stream, and its timer; none when the retry queue is empty.
+/// A user's stream and its timer, which is `None` if the retry queue is empty.
 type Write = (ConversationId, Option<Timer>);
 
 pub(crate) struct Retrier {
     shared: Arc<Shared>,
     holds: Holds,
-    /// The task starts with the first write, and ends when this is dropped.
+    /// Sender to the timer task. The task starts with the first write and ends when this sender is
+    /// dropped.
     writes: Option<mpsc::Sender<Write>>,
 }
 
@@ -64,7 +67,7 @@ impl Consumer for Retrier {
         frame: Arc<LogFrame>,
         _: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
-        let (tasks, mut held) = (&self.shared.site.tasks, None);
+        let (tasks, mut held) = (&self.shared.context.tasks, None);
         for change in &frame.changes {
             let Event::Stored(stored) = &change.event else { continue };
             if stored.key != RetryQueue::KEY || !stored.table.is_empty() {
@@ -79,7 +82,7 @@ impl Consumer for Retrier {
             });
             let write = (change.conversation, Timer::new(stored, hold));
             if writes.send(write).await.is_err() && !tasks.is_stopping() {
-                return Err(ConsumerError::Failed("the task of the retries has panicked".into()));
+                return Err(ConsumerError::Failed("the retry task panicked".into()));
             }
         }
         Ok(held.map_or(Done::Now, |(_, done)| done))
@@ -94,7 +97,7 @@ impl Timer {
         Some(Self { actor, due_ms, _hold: hold.clone() })
     }
 
-    /// It reads the retry queue anew, so the timer of an old write does no harm.
+    /// Sends the due retries. The retry queue is read again, so a stale timer is harmless.
     async fn fire(self, shared: Arc<Shared>, stream: ConversationId) -> ConversationId {
         let _permit = shared.permits(&self.actor.tenant).retries.acquire_owned().await;
         let to = Recipient::new(shared, self.actor.clone());
@@ -106,7 +109,7 @@ impl Timer {
 
 async fn run(shared: Arc<Shared>, mut writes: mpsc::Receiver<Write>) {
     let mut timers = HashMap::<ConversationId, Timer>::new();
-    // One attempt at a time for each user, or a push would go twice.
+    // Run only one attempt per user at a time. Otherwise, a push could be sent twice.
     let (mut busy, mut running) = (HashSet::new(), FuturesUnordered::new());
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);

@@ -1,4 +1,5 @@
-//! The pushes of one user that wait for a retry. Pure. It names messages, and holds no content.
+//! One user's pushes that are waiting for a retry. Performs no I/O. The queue refers to messages
+//! but never stores their content.
 
 use std::time::Duration;
 
@@ -7,10 +8,11 @@ use wire::{ConversationId, DeviceId, UserId};
 
 use crate::notification::{Kind, TTL_S};
 
-/// One more drops the oldest.
+/// Maximum length of the queue. A further push replaces the oldest.
 const RETRIES_MAX: usize = 32;
 const BACKOFF_MAX: Duration = Duration::from_secs(5 * 60);
-/// A user chooses the Web Push server, and a waiting retry keeps a cursor.
+/// Upper bound applied to `Retry-After`, because users choose the Web Push server and a waiting
+/// retry holds back a cursor.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// One push to one device.
@@ -27,13 +29,14 @@ pub(crate) struct Push {
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct RetryQueue {
-    /// The id of a user's stream does not tell the reader of the log whose it is.
+    /// The queue's user, which a reader of the log cannot derive from the id of the user's stream.
     pub(crate) user: UserId,
     pub(crate) pushes: Vec<Push>,
 }
 
 impl Push {
-    /// The next attempt; none when the push would be too old by then. `jitter` is in 0..1.
+    /// Returns the next attempt, or `None` if the push would have expired by then. `jitter` is in
+    /// `0..1`.
     pub(crate) fn retry(
         &self,
         retry_after: Option<Duration>,
@@ -41,8 +44,8 @@ impl Push {
         now_ms: u64,
     ) -> Option<Self> {
         let backoff = Duration::from_secs(1 << self.failures.min(16)).min(BACKOFF_MAX);
-        let asked = retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
-        let pause = backoff.mul_f64(0.5 + jitter / 2.0).max(asked);
+        let requested = retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
+        let pause = backoff.mul_f64(0.5 + jitter / 2.0).max(requested);
         let due_ms = now_ms + u64::try_from(pause.as_millis()).ok()?;
         let next = Self { failures: self.failures + 1, due_ms, ..self.clone() };
         (due_ms < self.decided_ms + TTL_S * 1000).then_some(next)
@@ -65,14 +68,15 @@ impl RetryQueue {
         self.pushes.iter().map(|push| push.due_ms).min()
     }
 
-    /// Delays a new push while its device waits: `Retry-After` holds for it too.
+    /// Delays a new push if its device already has a retry waiting, because `Retry-After` applies
+    /// to the new push too.
     pub(crate) fn delayed(&self, new: &Push) -> Option<Push> {
         let waiting = self.pushes.iter().filter(|push| push.device == new.device);
         let last = waiting.max_by_key(|push| push.due_ms)?;
         Some(Push { due_ms: last.due_ms, failures: last.failures, ..new.clone() })
     }
 
-    /// Of the pushes for one device and conversation, the latest decision stays.
+    /// Adds a push. For each device and conversation, only the most recently decided push is kept.
     pub(crate) fn add(&mut self, new: Push) {
         if self.pushes.iter().any(|it| it.collapses_with(&new) && it.decided_ms > new.decided_ms) {
             return;
@@ -104,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_double_up_to_five_minutes_and_end_after_a_day() {
+    fn retry_delays_double_up_to_five_minutes_and_end_after_a_day() {
         let attempts =
             std::iter::successors(Some(push("a", 0)), |it| it.retry(None, 1.0, it.due_ms));
         let at_s: Vec<u64> = attempts.map(|it| it.due_ms / 1000).collect();
@@ -113,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn retry_after_lengthens_a_pause_up_to_an_hour() {
+    fn retry_after_extends_the_delay_up_to_an_hour() {
         let due_ms = |s| push("a", 0).retry(Some(Duration::from_secs(s)), 0.0, 0).unwrap().due_ms;
         assert_eq!([0, 90, u64::MAX].map(due_ms), [500, 90_000, 3_600_000]);
     }

@@ -1,14 +1,15 @@
-//! The users of a tenant who have ever registered a device. Nobody else costs a lookup.
+//! The set of a tenant's users who have ever registered a device. Other users need no lookup.
 //!
-//! They rest in 256 tables, by hash. An index has a random version for each table that is in use.
-//! So one query proves a cached roster current, and a new user invalidates only one partition.
+//! The set is hash-partitioned into 256 tables. An index stores a random version for each table in
+//! use. One query therefore validates a cached roster, and a new user invalidates only one
+//! partition.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use service::{Cache, Site, Table};
+use service::{Cache, ServiceContext, Table};
 use tokio::time::Instant;
 use wire::command::Refusal;
 use wire::{TenantId, UserId};
@@ -26,7 +27,7 @@ struct Partition {
 }
 
 pub(crate) struct Rosters {
-    site: Site,
+    context: ServiceContext,
     rosters: Cache<TenantId, Arc<Roster>>,
     partitions: Cache<(TenantId, u8), Arc<Partition>>,
 }
@@ -42,26 +43,27 @@ impl Roster {
 }
 
 impl Rosters {
-    pub(crate) fn new(site: Site) -> Self {
+    pub(crate) fn new(context: ServiceContext) -> Self {
         let rosters = Cache::new(TENANTS_CACHED, Duration::MAX);
-        Self { site, rosters, partitions: Cache::new(PARTITIONS_CACHED, Duration::MAX) }
+        Self { context, rosters, partitions: Cache::new(PARTITIONS_CACHED, Duration::MAX) }
     }
 
     pub(crate) async fn add(&self, tenant: &TenantId, user: &UserId) -> Result<(), Refusal> {
         let number = partition_of(user);
-        // In this order: a reader who sees the version must find the user.
+        // Write the user before the version, so that a reader that sees the new version also finds
+        // the user.
         self.table(tenant, number).put(user.as_str(), &true).await?;
-        self.site.table(tenant, INDEX).put(&number.to_string(), &rand::random::<u64>()).await
+        self.context.table(tenant, INDEX).put(&number.to_string(), &rand::random::<u64>()).await
     }
 
-    /// A roster with every user who was added before `since`.
+    /// Returns a roster that contains every user who was added before `since`.
     pub(crate) async fn as_of(
         &self,
         tenant: &TenantId,
         since: Instant,
     ) -> Result<Arc<Roster>, Refusal> {
         let load = async {
-            let index = self.site.table(tenant, INDEX).list::<u64>("").await?;
+            let index = self.context.table(tenant, INDEX).list::<u64>("").await?;
             let versions: HashMap<u8, u64> = index
                 .iter()
                 .filter_map(|(key, version)| Some((key.parse().ok()?, *version)))
@@ -96,11 +98,12 @@ impl Rosters {
     }
 
     fn table(&self, tenant: &TenantId, number: u8) -> Table {
-        self.site.table(tenant, &format!("{INDEX}/{number}"))
+        self.context.table(tenant, &format!("{INDEX}/{number}"))
     }
 }
 
-/// It is part of the stored form, and must never change.
+/// Returns the partition of a user. This function is part of the storage format and must never
+/// change.
 fn partition_of(user: &UserId) -> u8 {
     xxh3_64(user.as_str().as_bytes()).to_le_bytes()[0]
 }

@@ -1,4 +1,5 @@
-//! Runs the due work of one conversation: finds the registered members, and starts a task for each.
+//! Runs a round, which is the due work of one conversation: finds the registered members and starts
+//! a task for each.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,21 +20,22 @@ use crate::recipient::Recipient;
 use crate::schedule::{Candidate, Round};
 use crate::shared::{Shared, abandon, retrying, unavailable, unreadable};
 
-/// A round waits for its tasks, which keeps the pushes of a conversation in order. After this time
-/// it leaves them running: one slow member must not delay the others.
+/// Maximum time for which a round waits for its tasks. Waiting keeps a conversation's pushes in
+/// order. After the timeout, the tasks continue in the background, so that one slow member does not
+/// delay the others.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct RoundRunner<'a> {
     pub(crate) shared: &'a Arc<Shared>,
     pub(crate) context: &'a ConsumerContext,
     pub(crate) id: ConversationId,
-    /// No frame of the round is later.
+    /// A slot at or after the round's last frame.
     pub(crate) slot: Slot,
     pub(crate) hold: Hold,
 }
 
 impl RoundRunner<'_> {
-    /// Returns the member list for the next round, if it has one.
+    /// Runs the round and returns the member list, if one is loaded, for reuse in the next round.
     pub(crate) async fn run(
         &self,
         round: &Round,
@@ -52,16 +54,16 @@ impl RoundRunner<'_> {
     }
 
     async fn notify(&self, round: &Round, list: &mut Option<MemberList>) -> Result<(), Refusal> {
-        let (Shared { site, rosters, config, .. }, id) = (&**self.shared, self.id);
-        // A user who registered before a due message did so at least a grace ago.
+        let (Shared { context, rosters, config, .. }, id) = (&**self.shared, self.id);
+        // A user who registered before a due message did so at least one grace period ago.
         let (now, grace) = (Instant::now(), Duration::from_millis(config.grace_ms.into()));
         let since = now.checked_sub(grace).unwrap_or(now);
-        let tenant = &retrying(|| site.tenant_of_chat(id)).await?;
+        let tenant = &retrying(|| context.tenant_of_chat(id)).await?;
         let roster = retrying(|| rosters.as_of(tenant, since)).await?;
         if roster.is_empty() {
             return Ok(());
         }
-        // Badges and the members of channels come from rows.
+        // Badges and channel members are read from projected rows, so wait for the projection.
         self.context.projected(self.slot).await;
         let readers = round.reads.iter().filter(|(user, _)| roster.contains(user));
         let readers: Vec<_> = readers.map(|(user, seq)| (user.clone(), *seq)).collect();
@@ -94,7 +96,7 @@ impl RoundRunner<'_> {
                 (permits.clone().acquire_owned().await, self.hold.clone(), running.subscribe());
             let actor = Actor { tenant: tenant.clone(), user, device: None };
             let work = Box::pin(work(Recipient::new(self.shared.clone(), actor), input));
-            self.shared.site.tasks.spawn_until_stop("push", async move {
+            self.shared.context.tasks.spawn_until_stop("push", async move {
                 work.await.unwrap_or_else(|refusal| abandon(&refusal));
                 drop(guards);
             });
@@ -103,10 +105,11 @@ impl RoundRunner<'_> {
     }
 
     async fn load_list(&self) -> Result<MemberList, Refusal> {
-        let site = &self.shared.site;
-        // The owner of a channel lists no members.
+        let context = &self.shared.context;
+        // The shard owner does not list the members of a channel, so read them from the store.
         if self.id.kind == ConversationKind::Channel {
-            let segments = (0..CHANNEL_SEGMENTS).map(|number| site.store.segment(self.id, number));
+            let segments =
+                (0..CHANNEL_SEGMENTS).map(|number| context.store.segment(self.id, number));
             let segments = try_join_all(segments).await.map_err(unavailable)?;
             let rows = segments.into_iter().flat_map(|segment| segment.members);
             return Ok(MemberList::new(
@@ -115,7 +118,7 @@ impl RoundRunner<'_> {
         }
         let (mut members, mut members_after) = (Vec::new(), None);
         loop {
-            let answer = site.query(self.id, None, Query::View { members_after }).await?;
+            let answer = context.query(self.id, None, Query::View { members_after }).await?;
             let Answer::View { view, .. } = answer else { return Err(unreadable()) };
             members.extend(view.members.into_iter().map(|it| (it.user_id, it.joined_seq)));
             members_after = view.members_next;

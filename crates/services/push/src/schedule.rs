@@ -1,5 +1,5 @@
-//! Gathers what happens in each conversation of a shard, and says when a round is due. Pure: time
-//! is a tick that the caller passes in. It keeps no message bodies.
+//! Collects the events of each conversation in a shard and determines when a round is due. Performs
+//! no I/O: the caller passes in the time as a tick. Message bodies are not stored.
 
 use std::collections::{HashMap, VecDeque};
 use std::mem::take;
@@ -8,9 +8,11 @@ use wire::change::Event;
 use wire::receipt::Receipt;
 use wire::{ConversationId, UserId};
 
-/// Of the messages of one tick only the newest ones, and mentions, can become a notification.
+/// Number of messages per tick that are kept as candidates. Only the newest ones, and messages with
+/// mentions, can become a notification.
 const CANDIDATES_PER_TICK: usize = 8;
-/// Of one conversation. When full, a message replaces the one before it.
+/// Maximum number of candidates per conversation. At the limit, a new message replaces the previous
+/// one.
 const CANDIDATES_MAX: usize = 2_048;
 
 /// A message that may become a notification.
@@ -24,19 +26,23 @@ pub(crate) struct Candidate {
 /// The due work of one conversation.
 #[derive(Default)]
 pub(crate) struct Round {
-    /// Their grace is over. Oldest first.
+    /// The messages whose grace period has ended, oldest first.
     pub(crate) candidates: Vec<Candidate>,
-    /// How far members have received or read.
+    /// The highest seq that each member has received or read.
     pub(crate) delivered: HashMap<UserId, u64>,
-    /// Read cursors that rose since the last round. Own messages count.
+    /// The read cursors that have advanced since the last round. Sending a message advances the
+    /// sender's cursor.
     pub(crate) reads: HashMap<UserId, u64>,
-    /// Members who joined since the last round, with their first seq; none: they left.
+    /// Membership changes since the last round: the first seq of a member who joined, or `None` for
+    /// one who left.
     pub(crate) members: HashMap<UserId, Option<u64>>,
-    /// The conversation came from another shard, so cached members are stale.
+    /// Whether the conversation has moved here from another shard, which makes its cached member
+    /// list stale.
     pub(crate) has_moved: bool,
 }
 
-/// `H` keeps the consumer's cursor while it lives.
+/// The pending work of a shard. `H` is a guard that holds back the consumer's cursor until it is
+/// dropped.
 pub(crate) struct Schedule<H> {
     grace_ticks: u64,
     conversations: HashMap<ConversationId, Pending<H>>,
@@ -44,11 +50,11 @@ pub(crate) struct Schedule<H> {
 
 pub(crate) struct Pending<H> {
     tick: u64,
-    /// Each with the last tick that it covers.
+    /// The holds, each with the last tick that it covers.
     holds: VecDeque<(u64, H)>,
     candidates: VecDeque<(u64, Candidate)>,
     next: Round,
-    /// Rounds of one conversation never overlap.
+    /// Whether a round is running. Rounds of one conversation never overlap.
     is_running: bool,
 }
 
@@ -77,7 +83,7 @@ impl<H: Clone + PartialEq> Schedule<H> {
         pending
     }
 
-    /// Starts the rounds that are due. Each must be [finished](Self::finish).
+    /// Starts and returns the rounds that are due. Each must be [finished](Self::finish).
     pub(crate) fn due(&mut self, tick: u64) -> Vec<(ConversationId, Round, H)> {
         let before_tick = tick.saturating_sub(self.grace_ticks);
         let mut rounds = Vec::new();
@@ -166,7 +172,7 @@ fn raise(cursors: &mut HashMap<UserId, u64>, user: &UserId, seq: u64) {
 }
 
 impl Round {
-    /// The candidates that no device of this member has received.
+    /// Returns the candidates that none of this member's devices has received.
     pub(crate) fn missed_by(&self, user: &UserId, joined_seq: u64) -> &[Candidate] {
         let from_seq = self.delivered.get(user).map_or(0, |seq| seq + 1).max(joined_seq);
         &self.candidates[self.candidates.partition_point(|it| it.seq < from_seq)..]
@@ -183,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_due_after_the_grace_for_members_without_a_receipt() {
+    fn a_message_is_due_after_the_grace_period_for_members_without_a_receipt() {
         let (mut schedule, id) = (Schedule::new(10), conversation(1));
         schedule.entry(id, 0, &'a').message(candidate(1, "ann", &[]));
         schedule.entry(id, 4, &'b').message(candidate(2, "ann", &[]));

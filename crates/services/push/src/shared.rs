@@ -1,12 +1,14 @@
-//! What all shards and calls of a node share: credentials, caches, and each tenant's bounds.
+//! State shared by all shards and calls of a node: credentials, caches and per-tenant concurrency
+//! limits.
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use service::suspensions::Suspensions;
-use service::{Cache, Site};
+use service::{Cache, ServiceContext};
 use store::StoreError;
 use tasks::clock::unix_ms;
 use tasks::{Backoff, retry};
@@ -26,16 +28,17 @@ use crate::provider::webpush::WebPush;
 use crate::registration::{Address, Registration};
 use crate::roster::Rosters;
 
-/// Users of one tenant that a node notifies at once. When full, that tenant's rounds wait.
-const USERS_AT_ONCE: usize = 1_024;
-/// The same for retries, so that dead endpoints take no room from new pushes.
-const RETRIES_AT_ONCE: usize = 256;
-/// Longer than the failover of a region.
+/// Maximum number of users per tenant that a node notifies concurrently. At the limit, that
+/// tenant's rounds wait.
+const CONCURRENT_USERS_MAX: usize = 1_024;
+/// A separate limit for retries, so that dead endpoints cannot starve new pushes.
+const CONCURRENT_RETRIES_MAX: usize = 256;
+/// Time for which a lookup is retried. Longer than a region failover.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 const CACHED_MAX: usize = 16_384;
 
 pub(crate) struct Shared {
-    pub(crate) site: Site,
+    pub(crate) context: ServiceContext,
     pub(crate) config: Config,
     pub(crate) rosters: Rosters,
     /// Display names of senders.
@@ -74,19 +77,20 @@ impl Apps {
 }
 
 impl Shared {
-    pub(crate) fn new(site: Site, config: Config) -> Result<Self, String> {
-        if let Some(name) = config.zones.keys().find(|it| site.world.zone_by_name(it).is_none()) {
+    pub(crate) fn new(context: ServiceContext, config: Config) -> Result<Self, String> {
+        if let Some(name) = config.zones.keys().find(|it| context.world.zone_by_name(it).is_none())
+        {
             return Err(format!("the world has no zone \"{name}\""));
         }
-        if let Some(name) = config.tenants.keys().find(|it| site.world.tenancy(it).is_none()) {
+        if let Some(name) = config.tenants.keys().find(|it| context.world.tenancy(it).is_none()) {
             return Err(format!("the world has no tenant \"{name}\""));
         }
-        let (dir, subject) = (&site.config_dir, &config.webpush.subject);
+        let (dir, subject) = (&context.config_dir, &config.webpush.subject);
         if subject
             .as_ref()
             .is_some_and(|it| !it.starts_with("mailto:") && !it.starts_with("https:"))
         {
-            return Err("the subject of Web Push must begin with mailto: or https:".into());
+            return Err("the Web Push subject must begin with mailto: or https:".into());
         }
         let mut tenant_apps = HashMap::new();
         for (tenant, own) in &config.tenants {
@@ -99,7 +103,7 @@ impl Shared {
             .as_ref()
             .map(|file| WebPush::load(&dir.join(file), subject.clone()));
         Ok(Self {
-            rosters: Rosters::new(site.clone()),
+            rosters: Rosters::new(context.clone()),
             names: Cache::new(CACHED_MAX, Duration::from_secs(60)),
             apps: Apps::load(config.fcm.as_ref(), config.apns.as_ref(), dir)?,
             tenant_apps,
@@ -108,7 +112,7 @@ impl Shared {
             configured_vapid: vapid.transpose()?.map(Arc::new),
             generated_vapid: Cache::new(CACHED_MAX, Duration::from_secs(6 * 60 * 60)),
             permits: Mutex::default(),
-            site,
+            context,
             config,
         })
     }
@@ -119,9 +123,9 @@ impl Shared {
         user: &UserId,
     ) -> Result<bool, Refusal> {
         let load = async {
-            // As at an edge, an unreachable list suspends nobody.
+            // Fail open, as edges do: if the list is unreachable, no user counts as suspended.
             let list =
-                Suspensions::of(&self.site, tenant).list(unix_ms()).await.unwrap_or_default();
+                Suspensions::of(&self.context, tenant).list(unix_ms()).await.unwrap_or_default();
             Ok(Arc::new(list.into_iter().map(|it| it.user_id).collect()))
         };
         Ok(self.suspended.get(tenant.clone(), Box::pin(load)).await?.contains(user))
@@ -129,20 +133,21 @@ impl Shared {
 
     pub(crate) fn permits(&self, tenant: &TenantId) -> Permits {
         let new = || Permits {
-            users: Arc::new(Semaphore::new(USERS_AT_ONCE)),
-            retries: Arc::new(Semaphore::new(RETRIES_AT_ONCE)),
+            users: Arc::new(Semaphore::new(CONCURRENT_USERS_MAX)),
+            retries: Arc::new(Semaphore::new(CONCURRENT_RETRIES_MAX)),
         };
-        lock(&self.permits).entry(tenant.clone()).or_insert_with(new).clone()
+        self.permits.lock().entry(tenant.clone()).or_insert_with(new).clone()
     }
 
-    /// The first node that needs a tenant's VAPID key generates it.
+    /// Returns the tenant's Web Push sender. Unless a VAPID key is configured, the first node that
+    /// needs one generates it.
     pub(crate) async fn webpush(&self, tenant: &TenantId) -> Result<Arc<WebPush>, Refusal> {
         if let Some(configured) = &self.configured_vapid {
             return Ok(configured.clone());
         }
         let load = async {
             let keep = |old: Option<String>| Ok(Some(old.unwrap_or_else(WebPush::generate_key)));
-            let key = self.site.table(tenant, "push/keys").update("vapid", keep).await?;
+            let key = self.context.table(tenant, "push/keys").update("vapid", keep).await?;
             let subject = self.config.webpush.subject.clone();
             key.and_then(|key| WebPush::from_stored(&key, subject))
                 .map(Arc::new)
@@ -151,7 +156,8 @@ impl Shared {
         self.generated_vapid.get(tenant.clone(), Box::pin(load)).await
     }
 
-    /// Every push leaves here, cut down to what zone, tenant and device allow.
+    /// Sends a push, limited to the preview level that the zone, the tenant and the device allow.
+    /// Every push goes through this function.
     pub(crate) async fn send(
         &self,
         tenant: &TenantId,
@@ -160,7 +166,7 @@ impl Shared {
     ) -> Outcome {
         let (zone, preview) = self.preview(tenant).ok_or(Failure::Forbidden)?;
         let notification = &notification.limited_to(stricter(preview, to.preview));
-        let client = Client { egress: &self.site.egress, zone, warm: &self.warm_hosts };
+        let client = Client { egress: &self.context.egress, zone, warm: &self.warm_hosts };
         let own = self.tenant_apps.get(tenant).unwrap_or(&self.apps);
         match &to.address {
             Address::Fcm { token } => {
@@ -182,7 +188,7 @@ impl Shared {
     }
 
     fn preview(&self, tenant: &TenantId) -> Option<(ZoneId, PushPreview)> {
-        let (world, config) = (&self.site.world, &self.config);
+        let (world, config) = (&self.context.world, &self.config);
         let zone = world.zone_of(tenant)?;
         let of_zone = config.zones.get(&zone.name).copied().unwrap_or(default_preview(world, zone));
         let of_tenant = config.tenants.get(tenant).map_or(PushPreview::Full, |own| own.preview);
@@ -190,7 +196,7 @@ impl Shared {
     }
 }
 
-/// Repeats a lookup or a write while its home does not answer.
+/// Retries a lookup or a write while its home region is unavailable, for up to [`LOOKUP_TIMEOUT`].
 pub(crate) async fn retrying<T, F>(mut attempt: impl FnMut() -> F) -> Result<T, Refusal>
 where
     F: Future<Output = Result<T, Refusal>>,
@@ -200,20 +206,16 @@ where
     retry::within(LOOKUP_TIMEOUT, backoff, is_transient, || Box::pin(attempt())).await
 }
 
-/// Reports work that is given up.
+/// Counts and logs abandoned work.
 pub(crate) fn abandon(refusal: &Refusal) {
     metrics::counter!("hearth_push_abandoned_total").increment(1);
-    tracing::warn!(%refusal, "a lookup or write failed for good, dropping its pushes");
+    tracing::warn!(%refusal, "a lookup or write failed permanently, dropping its pushes");
 }
 
 pub(crate) fn unreadable() -> Refusal {
-    Refusal::new(ErrorCode::Internal, "an answer cannot be read")
+    Refusal::new(ErrorCode::Internal, "failed to decode a response")
 }
 
 pub(crate) fn unavailable(error: StoreError) -> Refusal {
     Refusal::new(ErrorCode::HomeUnavailable, error.to_string())
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

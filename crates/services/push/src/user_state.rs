@@ -1,6 +1,8 @@
-//! A user's budget, and the notifications on their devices. Pure.
+//! A user's notification budget and the notifications currently shown on their devices. Performs no
+//! I/O.
 //!
-//! The state rests in the user's table, because the user's conversations have many owners.
+//! The state is stored in the user's table, because the user's conversations are spread over many
+//! shard owners.
 
 use serde::{Deserialize, Serialize};
 use wire::ConversationId;
@@ -8,32 +10,40 @@ use wire::ConversationId;
 use crate::config::Budget;
 use crate::notification::Kind;
 
-/// One more forgets the oldest. That notification then stays until the badge is zero.
+/// Maximum number of tracked notifications. A further one evicts the oldest, which then stays on
+/// the device until the badge reaches zero.
 const SHOWN_MAX: usize = 16;
 
-/// A conversation, and a seq in it.
-type Place = (ConversationId, u64);
+/// A conversation and a seq in it.
+type MessageRef = (ConversationId, u64);
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct UserState {
-    /// When the token bucket is full again.
+    /// The time at which the token bucket will be full again.
     full_ms: u64,
-    /// The message that caused the summary. No second summary follows until the bucket is full.
-    summary: Option<Place>,
-    /// Oldest first, one for each conversation.
-    shown: Vec<Place>,
-    /// One conversation that keeps the badge above zero. Reads of others need no new count.
+    /// The message that triggered the summary. No further summary is sent until the bucket is full.
+    summary: Option<MessageRef>,
+    /// The notifications being shown, oldest first and at most one per conversation.
+    shown: Vec<MessageRef>,
+    /// One conversation that keeps the badge above zero. Reading other conversations does not
+    /// require a recount.
     unread_in: Option<ConversationId>,
 }
 
 impl UserState {
     pub(crate) const KEY: &str = "push/state";
 
-    /// Pays for a notification, and says which kind to send. The same message again is free and
-    /// gets the same answer: a crash may have come before the send.
-    pub(crate) fn charge(&mut self, place: Place, budget: Budget, now_ms: u64) -> Option<Kind> {
-        if self.shown.contains(&place) {
+    /// Charges a notification to the budget and returns the kind to send, if any. Repeating the
+    /// call for the same message is free and returns the same result, because a crash may have
+    /// occurred before the send.
+    pub(crate) fn charge(
+        &mut self,
+        message_ref: MessageRef,
+        budget: Budget,
+        now_ms: u64,
+    ) -> Option<Kind> {
+        if self.shown.contains(&message_ref) {
             return Some(Kind::Message);
         }
         if self.full_ms <= now_ms {
@@ -41,31 +51,32 @@ impl UserState {
         }
         let refill_ms = u64::from(budget.refill_s.get()) * 1000;
         if self.full_ms + refill_ms > now_ms + u64::from(budget.burst.get()) * refill_ms {
-            let is_first = *self.summary.get_or_insert(place) == place;
-            self.unread_in = self.unread_in.or(is_first.then_some(place.0));
+            let is_first = *self.summary.get_or_insert(message_ref) == message_ref;
+            self.unread_in = self.unread_in.or(is_first.then_some(message_ref.0));
             return is_first.then_some(Kind::Summary);
         }
         self.full_ms += refill_ms;
-        self.unread_in = Some(place.0);
-        self.shown.retain(|(conversation, _)| *conversation != place.0);
+        self.unread_in = Some(message_ref.0);
+        self.shown.retain(|(conversation, _)| *conversation != message_ref.0);
         if self.shown.len() >= SHOWN_MAX {
             self.shown.remove(0);
         }
-        self.shown.push(place);
+        self.shown.push(message_ref);
         Some(Kind::Message)
     }
 
-    /// Whether this read cursor may clear a notification or the badge.
-    pub(crate) fn awaits(&self, (conversation, read_seq): Place) -> bool {
+    /// Returns whether this read cursor might clear a notification or the badge.
+    pub(crate) fn awaits(&self, (conversation, read_seq): MessageRef) -> bool {
         self.unread_in == Some(conversation)
             || self.shown.iter().any(|(shown, seq)| *shown == conversation && *seq <= read_seq)
     }
 
-    /// Takes a read cursor, and a conversation that is still unread. Returns whether the devices
-    /// must be told. Providers ration silent pushes, so a badge that only shrinks is no reason.
+    /// Applies a read cursor. `unread_in` is a conversation that is still unread. Returns whether
+    /// the devices need a silent push. Providers throttle silent pushes, so none is sent for a
+    /// badge that merely decreases.
     pub(crate) fn read(
         &mut self,
-        (conversation, read_seq): Place,
+        (conversation, read_seq): MessageRef,
         unread_in: Option<ConversationId>,
     ) -> bool {
         let before = (self.shown.len(), self.unread_in.is_some());
@@ -85,9 +96,9 @@ mod tests {
         let (mut state, id) = (UserState::default(), conversation(1));
         for hour in 0..2 {
             let mut charge = |n: u64| {
-                let (place, now_ms) = ((id, hour * 500 + n), hour * 3_600_000 + n * 120);
-                let kind = state.charge(place, Budget::default(), now_ms);
-                assert_eq!(state.charge(place, Budget::default(), now_ms), kind, "a replay");
+                let (message_ref, now_ms) = ((id, hour * 500 + n), hour * 3_600_000 + n * 120);
+                let kind = state.charge(message_ref, Budget::default(), now_ms);
+                assert_eq!(state.charge(message_ref, Budget::default(), now_ms), kind, "a replay");
                 kind
             };
             let sent: Vec<Kind> = (0..500).filter_map(&mut charge).collect();

@@ -1,4 +1,4 @@
-//! The routes of search: a query, the state of the index, and the order to rebuild it.
+//! The search API: queries, the index status and rebuild requests.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use serde::Deserialize;
 use serde_json::json;
-use service::{Call, Handler, Reply, Site};
+use service::{Call, Handler, Reply, ServiceContext};
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
 use wire::{ErrorCode, UserId, ZoneId};
@@ -15,7 +15,7 @@ use crate::config::Config;
 use crate::document::tag;
 use crate::engine::{NUMBER_MAX, Order, Rank, Readable, Request};
 use crate::feed::REBUILD_TABLE;
-use crate::index::not_now;
+use crate::index::search_unavailable;
 use crate::page::Page;
 use crate::query::Query;
 use crate::rights::Rights;
@@ -24,11 +24,12 @@ use crate::zone::Zone;
 
 const LIMIT_DEFAULT: usize = 20;
 const LIMIT_MAX: usize = 100;
-/// Between two orders of one tenant. A rebuild reads the logs of the whole zone.
+/// Minimum interval between two rebuild requests of one tenant. A rebuild reads the logs of the
+/// whole zone.
 const REBUILD_INTERVAL_MS: u64 = 3_600_000;
 
 pub(crate) struct Api {
-    site: Site,
+    context: ServiceContext,
     config: Arc<Config>,
     zones: HashMap<ZoneId, Arc<Zone>>,
 }
@@ -36,8 +37,9 @@ pub(crate) struct Api {
 #[async_trait]
 impl Handler for Api {
     async fn call(&self, call: Call) -> Result<Reply, Refusal> {
-        let tenancy = self.site.world.tenancy(&call.head.tenant);
-        let zone = tenancy.and_then(|it| self.zones.get(&it.zone)).ok_or_else(not_now)?;
+        let tenancy = self.context.world.tenancy(&call.head.tenant);
+        let zone =
+            tenancy.and_then(|it| self.zones.get(&it.zone)).ok_or_else(search_unavailable)?;
         match call.operation() {
             "search" => self.search(zone, call).await,
             "status" => self.status(zone, call).await,
@@ -48,17 +50,22 @@ impl Handler for Api {
 }
 
 impl Api {
-    pub(crate) fn new(site: Site, config: Arc<Config>, zones: HashMap<ZoneId, Arc<Zone>>) -> Self {
-        Self { site, config, zones }
+    pub(crate) fn new(
+        context: ServiceContext,
+        config: Arc<Config>,
+        zones: HashMap<ZoneId, Arc<Zone>>,
+    ) -> Self {
+        Self { context, config, zones }
     }
 
     async fn search(&self, zone: &Zone, call: Call) -> Result<Reply, Refusal> {
         let (actor, parameters) = (call.actor()?, call.parameters::<Parameters>()?);
         let mut request = parameters.request(self.config.language_of(&actor.tenant))?;
-        let only = parameters.conversation_id.map(|id| self.site.conversation(&actor.tenant, &id));
+        let only =
+            parameters.conversation_id.map(|id| self.context.conversation(&actor.tenant, &id));
         let only = only.transpose()?;
         let index = zone.index().await?;
-        let (rights, is_current) = tokio::join!(Rights::of(&self.site, &actor), index.refresh());
+        let (rights, is_current) = tokio::join!(Rights::of(&self.context, &actor), index.refresh());
         let rights = rights?;
         request.blocked = rights.blocked;
         for Readable { conversation, from_seq } in rights.conversations {
@@ -67,7 +74,7 @@ impl Api {
                 request.scope.insert(tag(conversation), Readable { conversation, from_seq });
             }
         }
-        let mut page = Page::find(&self.site, &actor, &index, request).await?;
+        let mut page = Page::find(&self.context, &actor, &index, request).await?;
         page.complete &= is_current && rights.are_current;
         let outcome = if page.complete { "complete" } else { "partial" };
         metrics::counter!("hearth_search_queries_total", "outcome" => outcome).increment(1);
@@ -80,7 +87,7 @@ impl Api {
         let current = index.refresh().await;
         let status = json!({
             "engine": zone.engine.name(),
-            "region": self.site.world.region_name(self.site.node.region),
+            "region": self.context.world.region_name(self.context.node.region),
             "generation": index.generation,
             "current": current,
             "rebuilding": index.progress.borrow().successor.is_some(),
@@ -90,16 +97,17 @@ impl Api {
 
     async fn rebuild(&self, call: Call) -> Result<Reply, Refusal> {
         call.require(&["tenant_admin"])?;
-        let (table, now_ms) = (self.site.table(&call.head.tenant, REBUILD_TABLE), unix_ms());
+        let (table, now_ms) = (self.context.table(&call.head.tenant, REBUILD_TABLE), unix_ms());
         let order = |last_ms: Option<u64>| {
-            // The same time: this very write, whose answer was lost.
+            // An identical timestamp is this same write, whose response was lost.
             let earlier_ms = last_ms.filter(|last_ms| *last_ms != now_ms);
             let retry_after_ms =
                 earlier_ms.and_then(|ms| (ms + REBUILD_INTERVAL_MS).checked_sub(now_ms));
             if retry_after_ms.is_none() {
                 return Ok(Some(now_ms));
             }
-            let refusal = Refusal::new(ErrorCode::RateLimited, "at most one rebuild an hour");
+            let refusal =
+                Refusal::new(ErrorCode::RateLimited, "at most one rebuild per hour is allowed");
             Err(Refusal { retry_after_ms, ..refusal })
         };
         table.update("ordered_ms", order).await?;
@@ -122,15 +130,16 @@ struct Parameters {
 }
 
 impl Parameters {
-    /// With an empty scope.
+    /// Builds the engine request, with an empty scope.
     fn request(&self, language: Language) -> Result<Request, Refusal> {
         let bad = |why: &str| Refusal::new(ErrorCode::BadRequest, why);
         if self.limit == Some(0) {
-            return Err(bad("limit is at least 1"));
+            return Err(bad("limit must be at least 1"));
         }
         let after = self.cursor.as_ref().map(|cursor| {
-            Rank::from_cursor(cursor, self.order)
-                .ok_or_else(|| bad("cursor is not the `next` of a search in this order"))
+            Rank::from_cursor(cursor, self.order).ok_or_else(|| {
+                bad("cursor must be the `next` value of a search with the same order")
+            })
         });
         let from_ms = self.after_ms.map_or(0, |ms| ms.saturating_add(1));
         let to_ms = self.before_ms.map_or(NUMBER_MAX, |ms| ms.saturating_sub(1));

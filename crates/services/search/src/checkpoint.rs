@@ -1,4 +1,4 @@
-//! What an index commits together with its documents.
+//! The metadata that an index commits together with its documents.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,15 @@ use wire::{Position, ShardId};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Checkpoint {
-    /// By the name of a shard.
+    /// Cursors by shard name.
     cursors: BTreeMap<String, Position>,
-    /// When this index was begun; never below its generation. It fulfils all earlier orders to rebuild.
+    /// The time at which this index was started, never less than its generation. The index
+    /// satisfies all earlier rebuild requests.
     begun_ms: u64,
     fingerprint: String,
-    /// The generation that must replace this index: the time of the order.
+    /// The generation that must replace this index, which is the time of the rebuild request.
     pub(crate) successor: Option<u64>,
-    /// When replaced documents must leave the files.
+    /// The time at which replaced documents must be purged from the index files.
     pub(crate) purge_at_ms: Option<u64>,
 }
 
@@ -27,22 +28,22 @@ impl Checkpoint {
         self.cursors.get(&shard.to_string()).copied()
     }
 
-    /// A cursor that goes back has followed the abandoned part of a fork. No change undoes an edit or
-    /// a deletion of that part, so the index is rebuilt.
+    /// Stores a shard's cursor. A cursor that moves backwards had followed the abandoned branch of
+    /// a fork. No change undoes the edits and deletions on that branch, so the index is rebuilt.
     pub(crate) fn advance(&mut self, shard: ShardId, cursor: Position, frame_ts_ms: u64) {
         let before = self.cursors.insert(shard.to_string(), cursor);
         if before.is_some_and(|before| cursor.epoch != before.epoch && cursor.slot <= before.slot) {
-            self.order_rebuild(frame_ts_ms.max(self.begun_ms + 1));
+            self.request_rebuild(frame_ts_ms.max(self.begun_ms + 1));
         }
     }
 
     pub(crate) fn require(&mut self, fingerprint: &str) {
         if self.fingerprint != fingerprint {
-            self.order_rebuild(self.begun_ms + 1);
+            self.request_rebuild(self.begun_ms + 1);
         }
     }
 
-    pub(crate) fn order_rebuild(&mut self, ordered_ms: u64) {
+    pub(crate) fn request_rebuild(&mut self, ordered_ms: u64) {
         if ordered_ms > self.begun_ms {
             self.successor.get_or_insert(ordered_ms);
         }
@@ -56,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fork_orders_a_rebuild_and_a_takeover_does_not() {
+    fn a_fork_triggers_a_rebuild_and_a_takeover_does_not() {
         let shard = topology::World::default_world().all_shards()[0];
         let at = |epoch, slot| Position { epoch: Epoch(epoch), slot: Slot(slot) };
         let mut checkpoint = Checkpoint::new(0, String::new(), 100);
@@ -69,10 +70,10 @@ mod tests {
     }
 
     #[test]
-    fn an_index_ignores_the_order_that_made_it_and_obeys_a_new_config() {
-        // This node's clock is behind that of the order.
+    fn an_index_ignores_the_request_that_created_it_and_rebuilds_for_a_new_config() {
+        // This node's clock is behind the timestamp of the rebuild request.
         let mut checkpoint = Checkpoint::new(500, "english".into(), 100);
-        checkpoint.order_rebuild(500);
+        checkpoint.request_rebuild(500);
         checkpoint.require("english");
         assert_eq!(checkpoint.successor, None);
         checkpoint.require("german");

@@ -1,4 +1,4 @@
-//! The section `[search]` of `services.toml`.
+//! The `[search]` section of `services.toml`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -7,7 +7,8 @@ use wire::TenantId;
 
 use crate::words::Language;
 
-/// Raise it when the same message gives other terms: every index is then rebuilt.
+/// Increment this whenever the same message would produce different terms. Every index is then
+/// rebuilt.
 const ANALYSIS_VERSION: u32 = 1;
 
 config::section! {
@@ -51,7 +52,8 @@ impl Config {
         self.languages.get(tenant).copied().unwrap_or(self.language)
     }
 
-    /// An index that was built under another fingerprint is rebuilt.
+    /// Returns a fingerprint of the settings that affect indexing. An index built with a different
+    /// fingerprint is rebuilt.
     pub(crate) fn fingerprint(&self) -> String {
         format!("{:?}", (ANALYSIS_VERSION, self.revision, self.language, &self.languages))
     }

@@ -1,4 +1,4 @@
-//! What an index keeps of a message.
+//! The indexed form of a message.
 
 use wire::change::{Change, Event};
 use wire::{ConversationId, Epoch, UserId};
@@ -6,26 +6,28 @@ use wire::{ConversationId, Epoch, UserId};
 use crate::words::Language;
 
 const VER_BITS: u32 = 40;
-/// OpenSearch takes a version of 63 bits.
+/// The largest epoch that fits into OpenSearch's 63-bit document version.
 const EPOCH_MAX: u64 = (1 << (63 - VER_BITS)) - 1;
 
 #[derive(Clone, Debug)]
 pub struct Document {
     pub conversation: ConversationId,
     pub seq: u64,
-    /// Of two documents of one message the higher version stays, in whatever order they arrive.
+    /// Between two documents for the same message, the higher version wins, regardless of arrival
+    /// order.
     pub version: u64,
     pub sender: UserId,
-    /// When the message was sent. An edit does not change it.
+    /// The time at which the message was sent. An edit does not change it.
     pub ts_ms: u64,
-    /// Empty for a deleted message. This tombstone keeps out the original, which may come later from
-    /// another shard.
+    /// Empty for a deleted message. This tombstone supersedes the original, which may arrive later
+    /// from another shard.
     pub text: String,
     pub language: Language,
 }
 
 impl Document {
-    /// None unless the change is a readable message, an edit or a deletion.
+    /// Returns the document for a change, or `None` unless the change is a plaintext message, an
+    /// edit or a deletion.
     pub(crate) fn of(change: &Change, language: Language) -> Option<Self> {
         let (message, ts_ms) = if let Event::Revised(revised) = &change.event {
             (&revised.message, revised.sent_ts_ms)
@@ -45,13 +47,14 @@ impl Document {
     }
 }
 
-/// A conversation's epoch rises with each move and each fork. After a fork `ver` starts lower.
+/// Combines epoch and `ver` into a document version. A conversation's epoch increases with each
+/// move and fork, whereas `ver` restarts at a lower value after a fork.
 pub(crate) fn version(epoch: Epoch, ver: u64) -> u64 {
     epoch.0.min(EPOCH_MAX) << VER_BITS | ver.min((1 << VER_BITS) - 1)
 }
 
-/// 63 random bits of a conversation's id, by which an index filters and sorts. A collision shows
-/// nothing: the owner checks each hit.
+/// Returns 63 pseudo-random bits of a conversation id, which an index uses to filter and sort. A
+/// collision leaks nothing, because the shard owner checks each hit.
 #[must_use]
 pub fn tag(conversation: ConversationId) -> u64 {
     let bits = u128::from_be_bytes(conversation.unique);

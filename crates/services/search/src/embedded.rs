@@ -1,5 +1,5 @@
-//! The default engine: tantivy, with one folder for each generation. The checkpoint is the payload
-//! of a commit.
+//! The default search engine: tantivy, with one directory per generation. The checkpoint is stored
+//! as the commit payload.
 
 mod folder;
 mod reader;

@@ -1,4 +1,5 @@
-//! What both engines promise: the same documents and the same request give the same ranks.
+//! The interface of both search engines. The same documents and the same request must produce the
+//! same ranks in each.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -13,21 +14,21 @@ use wire::{ConversationId, UserId};
 use crate::document::Document;
 use crate::query::Query;
 
-/// The highest number that both engines take.
+/// The largest number that both engines support.
 pub const NUMBER_MAX: u64 = i64::MAX as u64;
 
-/// The indexes of one zone. Each rebuild makes an index of a higher generation.
+/// The indexes of one zone. Each rebuild creates an index with a higher generation.
 #[async_trait]
 pub trait Engine: Send + Sync {
     fn name(&self) -> &'static str;
 
-    /// Whether it writes to this node's disk.
+    /// Returns whether the engine writes to this node's disk.
     fn is_local(&self) -> bool;
 
-    /// Those that exist, in any order.
+    /// Returns the existing generations, in any order.
     async fn generations(&self) -> Result<Vec<u64>, EngineError>;
 
-    /// Creates nothing: the first commit does.
+    /// Opens a generation. Nothing is created until the first commit.
     async fn open(&self, generation: u64) -> Result<Opened, EngineError>;
 
     async fn remove(&self, generation: u64) -> Result<(), EngineError>;
@@ -36,36 +37,38 @@ pub trait Engine: Send + Sync {
 pub struct Opened {
     pub reader: Arc<dyn Reader>,
     pub writer: Box<dyn Writer>,
-    /// Of the last commit.
+    /// The checkpoint of the last commit.
     pub checkpoint: Option<String>,
 }
 
 #[async_trait]
 pub trait Reader: Send + Sync {
-    /// The highest ranks, descending.
+    /// Returns the highest ranks in descending order.
     async fn search(&self, request: Arc<Request>) -> Result<Vec<Rank>, EngineError>;
 }
 
-/// Dropping it frees its threads and locks. After an error it must be dropped.
+/// An index writer. Dropping it releases its threads and locks. It must be dropped after an error.
 #[async_trait]
 pub trait Writer: Send + Sync {
-    /// Makes the documents durable and visible. The checkpoint is never durable without them.
+    /// Makes the documents durable and visible. The checkpoint never becomes durable without them.
     async fn commit(&mut self, batch: Vec<Document>, checkpoint: String)
     -> Result<(), EngineError>;
 
-    /// Starts to rewrite the files that hold replaced documents. Commits may go on meanwhile.
+    /// Starts rewriting the files that contain replaced documents. Commits may continue while the
+    /// purge runs.
     async fn purge(&mut self) -> Result<Purge, EngineError>;
 
-    /// Frees threads, memory and open files until the next use.
+    /// Releases threads, memory and open files until the next use.
     async fn release(&mut self) -> Result<(), EngineError>;
 }
 
 pub type Purge = BoxFuture<'static, Result<(), EngineError>>;
 
-/// The index stands at its last commit, or has a part of the next without its checkpoint.
+/// An engine failure. The index is at its last commit, or also contains part of the next commit
+/// without its checkpoint.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
-    #[error("the index is damaged or gone: {0}")]
+    #[error("the index is damaged or missing: {0}")]
     Damaged(String),
     #[error("the index is unavailable: {0}")]
     Unavailable(String),
@@ -80,7 +83,7 @@ pub struct Request {
     pub blocked: Vec<UserId>,
     pub sent_ms: RangeInclusive<u64>,
     pub order: Order,
-    /// Only lower ranks.
+    /// If set, only ranks lower than this one are returned.
     pub after: Option<Rank>,
     pub limit: usize,
 }
@@ -99,11 +102,13 @@ pub enum Order {
     Best,
 }
 
-/// A message and its place among the hits. It depends on no other message, unlike BM25. So a cursor
-/// holds in every region, and an order tells nothing of another tenant's words.
+/// A message and its sort position among the hits. Unlike BM25, a rank does not depend on other
+/// messages. A cursor is therefore valid in every region, and the ordering reveals nothing about
+/// another tenant's words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rank {
-    /// One more than the boosts that the message has. This and `brevity` are 0 for [`Order::Newest`].
+    /// One plus the number of boosts that the message matches. This field and `brevity` are 0 for
+    /// [`Order::Newest`].
     pub(crate) score: u64,
     pub(crate) brevity: u64,
     pub(crate) ts_ms: u64,
@@ -112,7 +117,7 @@ pub struct Rank {
 }
 
 impl Rank {
-    /// Its sort values in this order.
+    /// Returns the sort values for the given order.
     pub(crate) fn values(self, order: Order) -> Vec<u64> {
         match order {
             Order::Newest => vec![self.ts_ms, self.tag, self.seq],
@@ -143,7 +148,7 @@ pub(crate) fn unavailable(error: impl fmt::Display) -> EngineError {
     EngineError::Unavailable(error.to_string())
 }
 
-/// Runs work that computes or touches the disk, off the node's async worker.
+/// Runs CPU-bound or disk-bound work on a blocking thread.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, EngineError> + Send + 'static,
 ) -> Result<T, EngineError> {

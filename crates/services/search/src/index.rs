@@ -1,4 +1,4 @@
-//! One generation of a zone's index, as queries and its indexer share it.
+//! One generation of a zone's index, shared by queries and its indexer.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,33 +11,34 @@ use wire::{ErrorCode, ShardId, Slot};
 
 use crate::engine::{EngineError, Rank, Reader, Request};
 
-/// A query does not wait for documents that arrived so shortly before it.
+/// A query does not wait for documents that arrived less than this long before it.
 const STALE_AFTER: Duration = Duration::from_millis(250);
-/// A query waits this long for a current index, then answers `complete: false`.
+/// Maximum time for which a query waits for an up-to-date index before it responds with
+/// `complete: false`.
 pub(crate) const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct Index {
     pub(crate) generation: u64,
     reader: Arc<dyn Reader>,
-    /// Closed when the indexer has ended.
+    /// The indexer's progress. The channel closes when the indexer ends.
     pub(crate) progress: watch::Receiver<Progress>,
-    /// Asks the indexer to commit soon.
-    pub(crate) asked: Notify,
-    /// Tells the indexer that a query has met damage.
+    /// Requests that the indexer commit soon.
+    pub(crate) commit_requested: Notify,
+    /// Notifies the indexer that a query found the index damaged.
     pub(crate) damaged: Notify,
 }
 
 #[derive(Default)]
 pub(crate) struct Progress {
-    /// The next slot of each shard, committed or not.
+    /// The next slot to read in each shard, including uncommitted progress.
     pub(crate) followed: HashMap<ShardId, Slot>,
-    /// When the oldest uncommitted document arrived.
+    /// The arrival time of the oldest uncommitted document.
     pub(crate) pending_since: Option<Instant>,
-    /// It has once reached the end of every log.
+    /// Whether the index has reached the end of every log at least once.
     pub(crate) has_caught_up: bool,
-    /// Until then it counts as behind: it has filled a batch with old frames.
+    /// The index counts as lagging until this time, because it has filled a batch with old frames.
     pub(crate) behind_until: Option<Instant>,
-    /// The generation that must replace it.
+    /// The generation that must replace this index.
     pub(crate) successor: Option<u64>,
 }
 
@@ -47,10 +48,17 @@ impl Index {
         reader: Arc<dyn Reader>,
         progress: watch::Receiver<Progress>,
     ) -> Self {
-        Self { generation, reader, progress, asked: Notify::new(), damaged: Notify::new() }
+        Self {
+            generation,
+            reader,
+            progress,
+            commit_requested: Notify::new(),
+            damaged: Notify::new(),
+        }
     }
 
-    /// Waits a moment for pending documents. Returns whether the index is current.
+    /// Waits briefly for pending documents to be committed. Returns whether the index is up to
+    /// date.
     pub(crate) async fn refresh(&self) -> bool {
         let current = async {
             self.until(|progress| progress.has_caught_up).await && self.flush(STALE_AFTER).await
@@ -59,14 +67,14 @@ impl Index {
             && self.progress.borrow().behind_until.is_none_or(|until| until < Instant::now())
     }
 
-    /// Waits until the documents are committed that have waited for `age` by now.
+    /// Waits until all documents that are currently at least `age` old have been committed.
     pub(crate) async fn flush(&self, age: Duration) -> bool {
         let now = Instant::now();
-        self.asked.notify_one();
+        self.commit_requested.notify_one();
         self.until(|progress| progress.pending_since.is_none_or(|since| since + age > now)).await
     }
 
-    /// False when the indexer has ended.
+    /// Waits until the condition holds. Returns `false` if the indexer has ended.
     pub(crate) async fn until(&self, holds: impl FnMut(&Progress) -> bool) -> bool {
         self.progress.has_changed().is_ok() && self.progress.clone().wait_for(holds).await.is_ok()
     }
@@ -77,12 +85,12 @@ impl Index {
             if let EngineError::Damaged(_) = error {
                 self.damaged.notify_one();
             }
-            not_now()
+            search_unavailable()
         })
     }
 }
 
-pub(crate) fn not_now() -> Refusal {
-    let refusal = Refusal::new(ErrorCode::HomeUnavailable, "search is unavailable now");
+pub(crate) fn search_unavailable() -> Refusal {
+    let refusal = Refusal::new(ErrorCode::HomeUnavailable, "search is temporarily unavailable");
     Refusal { retry_after_ms: Some(1_000), ..refusal }
 }

@@ -1,6 +1,7 @@
-//! Gathers the feed's documents and commits them with their cursors.
+//! Batches the feed's documents and commits them together with their cursors.
 //!
-//! A commit costs many fsyncs. So it is rare unless a query waits for it, and an idle index makes none.
+//! A commit costs many fsyncs, so commits are infrequent unless a query is waiting, and an idle
+//! index makes none.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -21,21 +22,22 @@ use crate::engine::{Engine, EngineError, Opened, Purge, Writer, unavailable};
 use crate::feed::{Feed, Step};
 use crate::index::{Index, Progress};
 
-/// Between two commits that queries ask for.
+/// Minimum interval between two commits requested by queries.
 const COMMIT_INTERVAL_MIN: Duration = Duration::from_millis(500);
-/// A document waits so long when nobody searches.
+/// Maximum time for which a document stays uncommitted when there are no queries.
 const COMMIT_AFTER: Duration = Duration::from_secs(10);
-/// An unused index gives up its threads and files.
+/// Idle time after which an index releases its threads and files.
 const RELEASE_AFTER: Duration = Duration::from_secs(15);
-/// A batch of this size is committed at once.
+/// A batch of this size is committed immediately.
 const BATCH_BYTES: usize = 4 << 20;
-/// What a document counts beside its text. A frame counts the same, which bounds a replay.
+/// Size charged per document in addition to its text. Each frame is charged the same, which bounds
+/// the replay after a restart.
 const ITEM_BYTES: usize = 128;
-/// An index that is further behind the logs is not current.
+/// An index that lags further behind the logs than this is not up to date.
 const LAG_MAX: Duration = Duration::from_secs(3);
 const PURGE_RETRY_S_MAX: u32 = 60;
 
-/// Feeds an index while it is polled. It ends only by an error.
+/// A future that feeds an index while it is polled. It completes only with an error.
 pub(crate) type Indexing = BoxFuture<'static, EngineError>;
 
 pub(crate) async fn open(
@@ -44,7 +46,8 @@ pub(crate) async fn open(
     generation: u64,
 ) -> Result<(Arc<Index>, Indexing), EngineError> {
     let Opened { reader, writer, checkpoint } = engine.open(generation).await?;
-    // A rebuilt index must exist before the old one goes, even without a document.
+    // Commit a rebuilt index even if it has no documents, because it must exist before the old one
+    // is removed.
     let pending_since = (checkpoint.is_none() && generation > 0).then(Instant::now);
     let fingerprint = feed.config.fingerprint();
     let mut checkpoint = match checkpoint {
@@ -85,13 +88,13 @@ struct Indexer {
     progress: watch::Sender<Progress>,
     writer: Box<dyn Writer>,
     is_local: bool,
-    /// As of the end of the batch.
+    /// The checkpoint as of the end of the current batch.
     checkpoint: Checkpoint,
     batch: Batch,
     committed_at: Instant,
     release_at: Option<Instant>,
     purge: Option<Purge>,
-    /// For revisions that came after the running purge began.
+    /// The purge deadline for revisions that arrived after the running purge started.
     next_purge_at_ms: Option<u64>,
 }
 
@@ -99,9 +102,9 @@ struct Indexer {
 struct Batch {
     documents: Vec<Document>,
     bytes: usize,
-    /// A query has come since the last commit.
+    /// Whether a query has arrived since the last commit.
     is_wanted: bool,
-    /// The age of its last frame on arrival.
+    /// The age of the batch's last frame when it arrived.
     lag: Duration,
 }
 
@@ -114,11 +117,11 @@ impl Indexer {
             tokio::select! {
                 Some(step) = steps.recv(), if self.batch.bytes < BATCH_BYTES => self.take(step),
                 () = at(commit_at) => self.commit().await?,
-                () = self.index.asked.notified() => {
+                () = self.index.commit_requested.notified() => {
                     self.batch.is_wanted = true;
                     self.release_at = Some(Instant::now() + RELEASE_AFTER);
                 }
-                () = self.index.damaged.notified() => return Err(unavailable("a query met damage")),
+                () = self.index.damaged.notified() => return Err(unavailable("a query found the index damaged")),
                 () = at(purge_at), if !is_purging => {
                     self.commit().await?;
                     self.next_purge_at_ms = None;
@@ -150,8 +153,8 @@ impl Indexer {
     fn take(&mut self, step: Step) {
         let now_ms = unix_ms();
         self.checkpoint.advance(step.shard, step.cursor, step.ts_ms);
-        if step.orders_rebuild {
-            self.checkpoint.order_rebuild(step.ts_ms);
+        if step.requests_rebuild {
+            self.checkpoint.request_rebuild(step.ts_ms);
         }
         if step.revises {
             let due_ms = now_ms + u64::from(self.feed.config.purge_after_s) * 1_000;
@@ -163,7 +166,8 @@ impl Indexer {
             if !step.documents.is_empty() {
                 progress.pending_since.get_or_insert_with(Instant::now);
             }
-            // Nobody waits for the two fields above to change like this.
+            // Notify watchers only of a new successor. None of them waits for these changes to the
+            // two fields above.
             let successor = self.checkpoint.successor;
             std::mem::replace(&mut progress.successor, successor) != successor
         });
@@ -176,7 +180,7 @@ impl Indexer {
     }
 
     async fn commit(&mut self) -> Result<(), EngineError> {
-        if let Some(why) = self.feed.disk_trouble().filter(|_| self.is_local) {
+        if let Some(why) = self.feed.disk_fault().filter(|_| self.is_local) {
             return Err(unavailable(why));
         }
         let Batch { documents, bytes, lag, .. } = std::mem::take(&mut self.batch);
@@ -200,7 +204,7 @@ impl Indexer {
         self.checkpoint.purge_at_ms = self.next_purge_at_ms;
         let zone = self.feed.zone_name.to_string();
         if let Err(error) = result {
-            // An ordinary merge may have taken one of its segments.
+            // An ordinary merge may have consumed one of the purge's segments.
             tracing::warn!(%error, zone, "search purge failed, retrying");
             let pause_s = self.feed.config.purge_after_s.clamp(1, PURGE_RETRY_S_MAX);
             self.checkpoint.purge_at_ms = Some(unix_ms() + u64::from(pause_s) * 1_000);
@@ -218,7 +222,8 @@ async fn at(deadline: Option<Instant>) {
     }
 }
 
-/// Sets [`Progress::has_caught_up`]. The logs grow during a long round, so another one follows it.
+/// Sets [`Progress::has_caught_up`] once the index has reached the end of all logs. The logs grow
+/// during a long pass, so such a pass is followed by another.
 async fn catch_up(
     feed: Feed,
     index: Arc<Index>,
@@ -238,9 +243,10 @@ async fn catch_up(
     Ok(())
 }
 
-/// Waits for all that this region now knows as committed. A fork may lower that mark meanwhile.
+/// Waits until the index has read everything that this region currently knows to be committed. A
+/// fork may lower that mark during the wait.
 async fn reach_end(feed: &Feed, index: &Index, shard: ShardId) {
-    let (store, mut end) = (feed.site.store.here(), Slot(u64::MAX));
+    let (store, mut end) = (feed.context.store.here(), Slot(u64::MAX));
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
     loop {
         if let Ok(mark) = store.mark(shard, &Mark::Committed).await {

@@ -1,17 +1,18 @@
-//! Full-text search. A node with this service follows every shard of its region's zones into an index,
-//! and answers `GET /v1/search` from it.
+//! Full-text search. A node with this service indexes every shard of its region's zones and serves
+//! `GET /v1/search` from that index.
 //!
-//! The index only proposes. The owner of a conversation supplies each hit's text, as it would a page
-//! of history. So a stale index may miss a message, and never shows one that the caller may not read.
+//! The index only provides candidates. The text of each hit is read from the conversation's owner,
+//! like a page of history. A stale index may therefore miss a message, but never reveals one that
+//! the caller may not read.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | `feed`, [`document`], [`words`] | from the shard logs to terms |
-//! | `indexer`, `checkpoint` | batches, committed with their cursors |
-//! | [`engine`], [`embedded`], `opensearch` | where an index rests |
-//! | `index`, `zone` | which index answers, how current it is, and rebuilds |
-//! | `api`, [`query`], `rights` | from a request to a search |
-//! | `page`, `snippet` | from ranks to verified hits |
+//! | `feed`, [`document`], [`words`] | convert the shard logs to terms |
+//! | `indexer`, `checkpoint` | commit batches together with their cursors |
+//! | [`engine`], [`embedded`], `opensearch` | store the index |
+//! | `index`, `zone` | select the serving index, track its freshness and run rebuilds |
+//! | `api`, [`query`], `rights` | convert a request to a search |
+//! | `page`, `snippet` | convert ranks to verified hits |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -35,7 +36,7 @@ mod zone;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use service::{Service, Site, StartError};
+use service::{Service, ServiceContext, StartError};
 
 pub use crate::config::{Cluster, Config};
 use crate::embedded::Embedded;
@@ -51,21 +52,22 @@ pub fn add_schemas(responses: &mut schemars::SchemaGenerator) {
 }
 
 /// # Errors
-/// When the configuration is wrong. The state of an index is never a reason.
-pub async fn start(site: Site, config: Config) -> Result<Service, StartError> {
-    if let Some(name) = config.opensearch.keys().find(|it| site.world.zone_by_name(it).is_none()) {
+/// Fails if the configuration is invalid. The state of an index never causes an error here.
+pub async fn start(context: ServiceContext, config: Config) -> Result<Service, StartError> {
+    if let Some(name) = config.opensearch.keys().find(|it| context.world.zone_by_name(it).is_none())
+    {
         return Err(StartError(format!("search.opensearch: the world has no zone {name:?}")));
     }
     let config = Arc::new(config);
-    // Nodes may share `site.dir`.
-    let dir = site.dir.join("search").join(site.node.to_string().replace('/', "-"));
+    // Several nodes may share `context.dir`, so the path includes the node id.
+    let dir = context.dir.join("search").join(context.node.to_string().replace('/', "-"));
     let mut zones = HashMap::new();
-    for zone in site.world.zones_of(site.node.region) {
+    for zone in context.world.zones_of(context.node.region) {
         let engine: Box<dyn Engine> = match config.opensearch.get(&zone.name) {
-            Some(cluster) => Box::new(OpenSearch::new(&site, zone.id, cluster)?),
+            Some(cluster) => Box::new(OpenSearch::new(&context, zone.id, cluster)?),
             None => Box::new(Embedded::new(dir.join(format!("z{}", zone.id.0)))),
         };
-        zones.insert(zone.id, Zone::start(Feed::new(&site, &config, zone), engine));
+        zones.insert(zone.id, Zone::start(Feed::new(&context, &config, zone), engine));
     }
-    Ok(Service::new().handler(api::Api::new(site, config, zones)))
+    Ok(Service::new().handler(api::Api::new(context, config, zones)))
 }

@@ -1,7 +1,9 @@
-//! The distributed engine: one OpenSearch index for each generation. The checkpoint is a document of
-//! that index, so a lost index or a restored snapshot takes its cursors along.
+//! The distributed search engine: one OpenSearch index per generation. The checkpoint is a document
+//! in that index, so the cursors stay consistent with it if the index is lost or restored from a
+//! snapshot.
 //!
-//! Several nodes may feed one index: a document that is not newer is refused.
+//! Several nodes may feed the same index, because OpenSearch rejects a document whose version is
+//! not newer.
 
 mod bodies;
 mod client;
@@ -11,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 use async_trait::async_trait;
 use http::Method;
 use serde_json::{Value, json};
-use service::{Site, StartError};
+use service::{ServiceContext, StartError};
 use wire::ZoneId;
 
 use self::client::Client;
@@ -31,14 +33,18 @@ pub(crate) struct OpenSearch {
 }
 
 impl OpenSearch {
-    pub(crate) fn new(site: &Site, zone: ZoneId, cluster: &Cluster) -> Result<Self, StartError> {
+    pub(crate) fn new(
+        context: &ServiceContext,
+        zone: ZoneId,
+        cluster: &Cluster,
+    ) -> Result<Self, StartError> {
         let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         if !cluster.prefix.starts_with(char::is_alphabetic) || !cluster.prefix.chars().all(is_plain)
         {
-            return Err(StartError("search.opensearch: prefix is a name of a-z, 0-9 and -".into()));
+            return Err(StartError("search.opensearch: prefix must start with a letter and contain only a-z, 0-9 and -".into()));
         }
         let prefix = format!("{}-z{}-", cluster.prefix, zone.0);
-        Ok(Self { client: Client::new(site, zone, cluster)?, cluster: cluster.clone(), prefix })
+        Ok(Self { client: Client::new(context, zone, cluster)?, cluster: cluster.clone(), prefix })
     }
 }
 
@@ -85,8 +91,8 @@ struct Index {
     client: Client,
     cluster: Cluster,
     name: String,
-    /// Set once the index exists. It is random, and all requests use it. So they fail on an index
-    /// that was deleted, even when another node has created it again.
+    /// A random alias, set once the index exists. All requests use it, so they fail after the index
+    /// is deleted, even if another node has recreated it.
     alias: Arc<OnceLock<String>>,
 }
 
@@ -117,10 +123,14 @@ impl Index {
         let answer = self.post(path, body).await?;
         for item in answer["items"].as_array().ok_or_else(unreadable)? {
             match item["index"]["status"].as_u64().ok_or_else(unreadable)? {
-                // 409: the index has this version, or a later one.
+                // 409 means that the index already has this version or a later one.
                 200 | 201 | 409 => {}
                 404 => return Err(gone()),
-                status => return Err(unavailable(format!("a document is refused with {status}"))),
+                status => {
+                    return Err(unavailable(format!(
+                        "a document was rejected with status {status}"
+                    )));
+                }
             }
         }
         Ok(())
@@ -135,7 +145,7 @@ impl Reader for Index {
         }
         let body = bodies::search(&request).to_string();
         let answer = self.post("_search?allow_partial_search_results=false", body).await?;
-        // A score comes as a float.
+        // Scores are returned as floats.
         let number = |value: &Value| value.as_u64().or_else(|| Some(value.as_f64()? as u64));
         let rank = |hit: &Value| {
             let values: Option<Vec<u64>> = hit["sort"].as_array()?.iter().map(number).collect();
@@ -170,7 +180,7 @@ impl Writer for Index {
     async fn purge(&mut self) -> Result<Purge, EngineError> {
         let index = self.clone();
         Ok(Box::pin(async move {
-            // The translog holds the words too.
+            // The translog also contains the deleted words.
             index.post("_flush", String::new()).await?;
             let path = "_forcemerge?only_expunge_deletes=true&wait_for_completion=false";
             index.post(path, String::new()).await.map(drop)
@@ -183,9 +193,9 @@ impl Writer for Index {
 }
 
 fn gone() -> EngineError {
-    EngineError::Damaged("OpenSearch does not have it".into())
+    EngineError::Damaged("the index does not exist in OpenSearch".into())
 }
 
 fn unreadable() -> EngineError {
-    unavailable("the answer of OpenSearch has an unknown form")
+    unavailable("unexpected response format from OpenSearch")
 }

@@ -1,25 +1,26 @@
-//! Turns an index's ranks into a page of hits. Each message is read from its conversation's owner in the
-//! caller's name, and must still match. Nothing is shown that an owner has not supplied.
+//! Converts an index's ranks to a page of hits. Each message is read from its conversation's owner
+//! on behalf of the caller, and must still match the query. Only content returned by an owner is
+//! shown.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use serde::Serialize;
-use service::Site;
+use service::ServiceContext;
 use tokio::time::{Instant, timeout};
 use wire::change::Recorded;
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::{ConversationId, ErrorCode, UserId};
 
 use crate::engine::{Rank, Request};
-use crate::index::{Index, not_now};
+use crate::index::{Index, search_unavailable};
 use crate::rights::OWNER_TIMEOUT;
 use crate::snippet::Snippet;
 
-/// How often the index is asked to fill one page.
+/// Maximum number of index queries used to fill one page.
 const ROUNDS_MAX: usize = 4;
-/// One read covers neighbouring hits. So many messages always fit into an answer.
+/// Nearby hits are fetched in one read. This many messages always fit into a response.
 const SEQS_PER_READ: u64 = 8;
 
 /// Response to `GET /v1/search`.
@@ -47,19 +48,19 @@ struct Hit {
     snippet: Snippet,
 }
 
-/// By tag and seq.
+/// Messages by tag and seq.
 type Messages = HashMap<(u64, u64), Recorded>;
 
 impl Page {
     pub(crate) async fn find(
-        site: &Site,
+        context: &ServiceContext,
         actor: &Actor,
         index: &Index,
         mut request: Request,
     ) -> Result<Self, Refusal> {
         let mut page = Self { hits: Vec::new(), next: None, complete: true };
         let (limit, begun) = (request.limit, Instant::now());
-        // One more tells whether a next page exists.
+        // Fetch one extra hit to find out whether there is a next page.
         request.limit += 1;
         let mut request = Arc::new(request);
         for _ in (0..ROUNDS_MAX).take_while(|_| begun.elapsed() < OWNER_TIMEOUT * 2) {
@@ -68,14 +69,14 @@ impl Page {
             }
             let ranks = index.search(Arc::clone(&request)).await?;
             let is_last = ranks.len() < request.limit;
-            let (messages, refused) = read(site, actor, &request, &ranks).await;
+            let (messages, refused) = read(context, actor, &request, &ranks).await;
             for (tag, code) in refused {
                 page.complete &= matches!(code, ErrorCode::NotAMember | ErrorCode::NotFound);
                 Arc::make_mut(&mut request).scope.remove(&tag);
             }
             let wanted = Arc::clone(&request);
             let verified = tokio::task::spawn_blocking(move || verify(&wanted, &ranks, &messages));
-            for (rank, hit) in verified.await.map_err(|_| not_now())? {
+            for (rank, hit) in verified.await.map_err(|_| search_unavailable())? {
                 if hit.is_some() && page.hits.len() == limit {
                     return Ok(page.continued(&request));
                 }
@@ -91,15 +92,17 @@ impl Page {
 
     fn continued(mut self, request: &Request) -> Self {
         self.next = request.after.map(|after| after.cursor(request.order));
-        // Every rank so far was refused, so no cursor can name the place.
+        // Without a cursor the page is incomplete: access was denied for every rank so far, so
+        // there is no position to continue from.
         self.complete &= self.next.is_some();
         self
     }
 }
 
-/// The messages of these ranks, and the tags whose owners refused or were silent.
+/// Reads the messages for these ranks. Also returns the tags whose owners rejected the read or
+/// timed out.
 async fn read(
-    site: &Site,
+    context: &ServiceContext,
     actor: &Actor,
     request: &Request,
     ranks: &[Rank],
@@ -114,8 +117,9 @@ async fn read(
     let reads = spans.into_iter().map(|((tag, conversation, _), (first, last))| async move {
         let (after, before) = (Some(first.saturating_sub(1)), Some(last + 1));
         let query = Query::History { after, before, limit: SEQS_PER_READ as u16, notes: false };
-        let answer = timeout(OWNER_TIMEOUT, site.query(conversation, Some(actor.clone()), query));
-        (tag, answer.await.unwrap_or_else(|_| Err(not_now())))
+        let answer =
+            timeout(OWNER_TIMEOUT, context.query(conversation, Some(actor.clone()), query));
+        (tag, answer.await.unwrap_or_else(|_| Err(search_unavailable())))
     });
     let (mut found, mut refused) = (Messages::new(), Vec::new());
     for (tag, answer) in join_all(reads).await {
@@ -129,13 +133,14 @@ async fn read(
     (found, refused)
 }
 
-/// Leaves out the ranks of refused conversations: even a cursor would tell that they match.
+/// Verifies the ranks. Ranks in inaccessible conversations are omitted, because even a cursor would
+/// reveal that they match.
 fn verify(request: &Request, ranks: &[Rank], messages: &Messages) -> Vec<(Rank, Option<Hit>)> {
     let readable = ranks.iter().filter(|rank| request.scope.contains_key(&rank.tag));
     readable.map(|rank| (*rank, hit(request, *rank, messages))).collect()
 }
 
-/// Checks every condition again. After a fork the seq may name another message.
+/// Checks every condition again, because after a fork the seq may refer to a different message.
 fn hit(request: &Request, rank: Rank, messages: &Messages) -> Option<Hit> {
     let change = messages.get(&(rank.tag, rank.seq))?;
     let message = change.event.message().filter(|message| !message.is_deleted())?;

@@ -1,4 +1,4 @@
-//! The meaning of `q`: words, `"phrases"` and `prefixes*`. A message must have all of them.
+//! The syntax of `q`: words, `"phrases"` and `prefixes*`. A message must match all of them.
 
 use std::ops::Range;
 
@@ -9,17 +9,17 @@ use crate::words::{self, Language, Word};
 
 const CHARS_MAX: usize = 256;
 const CLAUSES_MAX: usize = 32;
-/// A shorter prefix would expand to much of the index. It counts as a word.
+/// A shorter prefix would match much of the index, so it is treated as a plain word.
 const PREFIX_CHARS_MIN: usize = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Clause {
-    /// This word, its stem, or a word with this stem.
+    /// Matches this word, its stem, or any word with this stem.
     Word {
         text: String,
         stem: String,
     },
-    /// One or more words, exactly and in this order.
+    /// Matches one or more words exactly and in this order.
     Phrase(Vec<String>),
     Prefix(String),
 }
@@ -31,20 +31,22 @@ pub struct Query {
 }
 
 impl Query {
-    /// No character is a syntax error: an open quote ends with the text.
+    /// Parses a query. There are no syntax errors: an unclosed quote extends to the end of the
+    /// text.
     ///
     /// # Errors
-    /// `bad_request` when the text is empty or too long.
+    /// `bad_request` if the text is empty or too long.
     pub fn parse(text: &str, language: Language) -> Result<Self, Refusal> {
         let refused = || {
-            let why = format!("q has 1 to {CHARS_MAX} characters, and at most {CLAUSES_MAX} words");
+            let why =
+                format!("q must have 1 to {CHARS_MAX} characters and at most {CLAUSES_MAX} words");
             Refusal::new(ErrorCode::BadRequest, why)
         };
         if text.trim().is_empty() || text.chars().count() > CHARS_MAX {
             return Err(refused());
         }
         let mut clauses = Vec::new();
-        // Phones type curly quotes.
+        // Phone keyboards produce curly quotes.
         for (n, part) in text.split(['"', '“', '”', '„']).enumerate() {
             if n % 2 == 1 {
                 clauses.extend(phrase(words::split(part, language)));
@@ -55,8 +57,8 @@ impl Query {
         if clauses.len() > CLAUSES_MAX { Err(refused()) } else { Ok(Self { clauses, language }) }
     }
 
-    /// Each of these phrases adds one to the score of a message: every word in the form that was
-    /// typed, and all of them in a row.
+    /// Returns the phrases that each add one to a message's score: every word exactly as typed, and
+    /// all of the words in sequence.
     pub(crate) fn boosts(&self) -> Vec<Vec<String>> {
         let typed = self.clauses.iter().filter_map(|clause| match clause {
             Clause::Word { text, .. } | Clause::Prefix(text) => Some(vec![text.clone()]),
@@ -71,7 +73,8 @@ impl Query {
         boosts
     }
 
-    /// The bytes that match, ascending and without overlap. None unless every clause matches.
+    /// Returns the matching byte ranges, sorted and without overlap, or `None` unless every clause
+    /// matches.
     pub(crate) fn find(&self, text: &str) -> Option<Vec<Range<usize>>> {
         let words = words::split(text, self.language);
         let mut found = Vec::new();
@@ -119,7 +122,8 @@ fn phrase(words: Vec<Word>) -> Option<Clause> {
     (!words.is_empty()).then(|| Clause::Phrase(words.into_iter().map(|word| word.text).collect()))
 }
 
-/// Several words without a space between them, as in `example.org`, are a phrase.
+/// Parses an unquoted term. Several words without a space between them, as in `example.org`, form a
+/// phrase.
 fn unquoted(text: &str, language: Language) -> impl Iterator<Item = Clause> + use<> {
     let mut words = words::split(text, language);
     let prefix =
@@ -151,14 +155,14 @@ mod tests {
     }
 
     #[test]
-    fn a_phrase_is_exact_and_overlapping_matches_are_one() {
+    fn a_phrase_matches_exactly_and_overlapping_matches_are_merged() {
         assert_eq!(found("“big dogs” dog big", "big, dogs").unwrap(), "big, dogs");
         assert_eq!(found("\"big dog", "big dogs"), None);
         assert_eq!(found("本日", "日本語"), None);
     }
 
     #[test]
-    fn an_empty_or_long_query_is_refused() {
+    fn an_empty_or_long_query_is_rejected() {
         for q in [" ".to_owned(), "a".repeat(257), "a ".repeat(33)] {
             assert!(Query::parse(&q, Language::default()).is_err(), "{q}");
         }

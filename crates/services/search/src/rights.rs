@@ -1,35 +1,42 @@
-//! Where a caller searches, and whom they block, from their own stream. That may lag behind a
-//! conversation, so this only narrows a search: `page` decides what is shown.
+//! Reads the conversations that a caller may search, and the users they block, from the caller's
+//! own stream. That stream may lag behind a conversation, so this only narrows the search; `page`
+//! decides what is shown.
 
 use std::time::Duration;
 
-use service::Site;
+use service::ServiceContext;
 use tokio::time::timeout;
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::{ConversationId, UserId};
 
 use crate::engine::Readable;
-use crate::index::not_now;
+use crate::index::search_unavailable;
 
-/// A search goes on without an owner that takes longer.
+/// A search continues without a shard owner that takes longer than this to respond.
 pub(crate) const OWNER_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(crate) struct Rights {
     pub(crate) conversations: Vec<Readable>,
     pub(crate) blocked: Vec<UserId>,
-    /// False when they come from this region's rows, because the stream's owner does not answer.
+    /// `false` if the stream's owner did not respond and the data was read from this region's rows
+    /// instead.
     pub(crate) are_current: bool,
 }
 
 impl Rights {
-    pub(crate) async fn of(site: &Site, actor: &Actor) -> Result<Self, Refusal> {
-        let stream = site.world.user_stream_id(&actor.tenant, &actor.user).ok_or_else(not_now)?;
-        let asked =
-            async { tokio::try_join!(joined(site, stream, actor), blocked(site, stream, actor)) };
-        if let Ok(Ok((conversations, blocked))) = timeout(OWNER_TIMEOUT, Box::pin(asked)).await {
+    pub(crate) async fn of(context: &ServiceContext, actor: &Actor) -> Result<Self, Refusal> {
+        let stream = context
+            .world
+            .user_stream_id(&actor.tenant, &actor.user)
+            .ok_or_else(search_unavailable)?;
+        let queries = async {
+            tokio::try_join!(joined(context, stream, actor), blocked(context, stream, actor))
+        };
+        if let Ok(Ok((conversations, blocked))) = timeout(OWNER_TIMEOUT, Box::pin(queries)).await {
             return Ok(Self { conversations, blocked, are_current: true });
         }
-        let rows = site.store.here().conversation(stream).await.map_err(|_| not_now())?;
+        let rows =
+            context.store.here().conversation(stream).await.map_err(|_| search_unavailable())?;
         let rows = rows.unwrap_or_default();
         let joined = rows.inbox.iter().filter(|row| !row.left);
         let conversations =
@@ -41,14 +48,16 @@ impl Rights {
 }
 
 async fn joined(
-    site: &Site,
+    context: &ServiceContext,
     stream: ConversationId,
     actor: &Actor,
 ) -> Result<Vec<Readable>, Refusal> {
     let (mut all, mut after) = (Vec::new(), None);
     loop {
-        let answer = site.query(stream, Some(actor.clone()), Query::Inbox { after, limit: 0 });
-        let Answer::Inbox { lines, next, .. } = answer.await? else { return Err(not_now()) };
+        let answer = context.query(stream, Some(actor.clone()), Query::Inbox { after, limit: 0 });
+        let Answer::Inbox { lines, next, .. } = answer.await? else {
+            return Err(search_unavailable());
+        };
         for line in lines {
             all.push(Readable { conversation: line.conversation, from_seq: line.joined_seq });
         }
@@ -60,12 +69,12 @@ async fn joined(
 }
 
 async fn blocked(
-    site: &Site,
+    context: &ServiceContext,
     stream: ConversationId,
     actor: &Actor,
 ) -> Result<Vec<UserId>, Refusal> {
     let answer =
-        site.query(stream, Some(actor.clone()), Query::Person { user: actor.user.clone() });
-    let Answer::Person(person) = answer.await? else { return Err(not_now()) };
+        context.query(stream, Some(actor.clone()), Query::Person { user: actor.user.clone() });
+    let Answer::Person(person) = answer.await? else { return Err(search_unavailable()) };
     Ok(person.private.map(|private| private.blocked).unwrap_or_default())
 }

@@ -1,11 +1,11 @@
-//! The part of a message that a hit shows.
+//! The excerpt of a message that is shown for a hit.
 
 use std::ops::Range;
 
 use serde::Serialize;
 
 const CHARS_MAX: usize = 200;
-/// Characters before the first match, when the beginning is cut off.
+/// Number of characters shown before the first match if the beginning of the text is cut off.
 const LEAD_CHARS: usize = 40;
 
 #[derive(Debug, Serialize)]
@@ -19,7 +19,7 @@ pub(crate) struct Snippet {
 }
 
 impl Snippet {
-    /// `matches` are bytes of the text, ascending.
+    /// Creates the snippet. `matches` are byte ranges of `text` in ascending order.
     pub(crate) fn new(text: &str, matches: &[Range<usize>]) -> Self {
         let back = |from: usize, chars: usize| {
             text[..from].char_indices().nth_back(chars - 1).map_or(0, |(at, _)| at)

@@ -1,7 +1,8 @@
-//! Splits a text into words. Messages, queries and highlights use the same rule, whatever the engine.
+//! Splits text into words. Messages, queries and highlights use the same rules in every engine.
 //!
-//! A word is a run of letters and digits. In scripts without spaces each character is a word, and
-//! a query for several is a phrase. So any part of a Chinese or Thai sentence is found.
+//! A word is a run of letters and digits. In scripts without spaces, each character is a word, and
+//! a query for several characters is a phrase. Any part of a Chinese or Thai sentence can therefore
+//! be found.
 
 use std::ops::Range;
 
@@ -11,10 +12,10 @@ use tantivy::tokenizer::{self, RawTokenizer, Stemmer, TextAnalyzer};
 use unicode_normalization::UnicodeNormalization as _;
 use unicode_segmentation::UnicodeSegmentation as _;
 
-/// The rest of a longer word does not count.
+/// Longer words are truncated to this length.
 const WORD_CHARS_MAX: usize = 64;
 
-/// The language whose endings are ignored.
+/// The language used for stemming.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Language(Option<tokenizer::Language>);
 
@@ -39,11 +40,11 @@ impl<'de> Deserialize<'de> for Language {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Word {
-    /// In lower case, without accents and without white space.
+    /// The word in lower case, without accents or white space.
     pub(crate) text: String,
-    /// None when the word is its own stem.
+    /// `None` if the word is its own stem.
     pub(crate) stem: Option<String>,
-    /// Its place in the original text.
+    /// The word's byte range in the original text.
     pub(crate) bytes: Range<usize>,
 }
 
@@ -53,27 +54,28 @@ pub(crate) fn split(text: &str, language: Language) -> Vec<Word> {
     });
     let word = |bytes: Range<usize>| {
         let lower = lower_case(&text[bytes.clone()]);
-        // Stemmers need the accents. A word with a digit is a name.
+        // Stem before folding, because stemmers need the accents. A word with a digit is treated as
+        // a name and not stemmed.
         let has_stem = lower.len() > 3 && lower.chars().all(|c| !c.is_numeric());
         let stem = stemmer.as_mut().filter(|_| has_stem).and_then(|it| stem(it, &lower));
         let text = fold(lower);
         let stem = stem.map(fold).filter(|stem| !stem.is_empty() && *stem != text);
         (!text.is_empty()).then_some(Word { text, stem, bytes })
     };
-    let places = if text.is_ascii() {
-        places(text.char_indices().map(|(at, c)| (at..at + 1, c)))
+    let word_ranges = if text.is_ascii() {
+        word_ranges(text.char_indices().map(|(at, c)| (at..at + 1, c)))
     } else {
         let graphemes = text.grapheme_indices(true);
-        places(graphemes.filter_map(|(at, it)| Some((at..at + it.len(), it.chars().next()?))))
+        word_ranges(graphemes.filter_map(|(at, it)| Some((at..at + it.len(), it.chars().next()?))))
     };
-    places.into_iter().filter_map(word).collect()
+    word_ranges.into_iter().filter_map(word).collect()
 }
 
-/// The words of a text and their stems, each list joined by spaces: an engine indexes these.
+/// The terms that an engine indexes: the words of a text and their stems, each joined by spaces.
 pub(crate) struct Terms {
     pub(crate) words: String,
     pub(crate) stems: String,
-    /// Higher for a text of fewer words.
+    /// Higher for a text with fewer words.
     pub(crate) brevity: u64,
 }
 
@@ -87,24 +89,24 @@ impl Terms {
     }
 }
 
-/// Joins graphemes, each with its first character, into words.
-fn places(graphemes: impl Iterator<Item = (Range<usize>, char)>) -> Vec<Range<usize>> {
-    let mut places: Vec<Range<usize>> = Vec::new();
+/// Groups graphemes, each given with its first character, into the byte ranges of words.
+fn word_ranges(graphemes: impl Iterator<Item = (Range<usize>, char)>) -> Vec<Range<usize>> {
+    let mut word_ranges: Vec<Range<usize>> = Vec::new();
     let mut is_open = false;
     for (bytes, first) in graphemes {
         let is_letter = first.is_alphanumeric();
         let joins = is_letter && !is_unspaced(first);
-        match places.last_mut() {
+        match word_ranges.last_mut() {
             Some(last) if is_open && joins => last.end = bytes.end,
-            _ if is_letter || is_emoji(first) => places.push(bytes),
+            _ if is_letter || is_emoji(first) => word_ranges.push(bytes),
             _ => {}
         }
         is_open = joins;
     }
-    places
+    word_ranges
 }
 
-/// Thai, Lao, Myanmar, Khmer, Hangul, Kana and Han.
+/// Returns `true` for Thai, Lao, Myanmar, Khmer, Hangul, Kana and Han.
 fn is_unspaced(c: char) -> bool {
     matches!(
         u32::from(c),
@@ -129,7 +131,7 @@ fn stem(stemmer: &mut TextAnalyzer, word: &str) -> Option<String> {
     stream.next().filter(|stem| stem.text != word).map(|stem| stem.text.clone())
 }
 
-/// Drops accents, Arabic vowel marks and variation selectors.
+/// Removes accents, Arabic vowel marks and variation selectors.
 fn fold(word: String) -> String {
     if word.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return word;
@@ -150,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn case_accents_and_width_do_not_count() {
+    fn case_accents_and_width_are_ignored() {
         let found = terms("Café, CAFE\u{301}; ｃａｆｅ Straße a.b_c ❤\u{fe0f}", "none");
         assert_eq!(found.words, "cafe cafe cafe strasse a b c ❤");
         assert_eq!(found.stems, "");
@@ -162,14 +164,14 @@ mod tests {
     }
 
     #[test]
-    fn stems_follow_the_language_and_spare_names_with_digits() {
+    fn stemming_follows_the_language_and_skips_words_with_digits() {
         assert_eq!(terms("running dogs run b4dogs", "english").stems, "run dog");
         assert_eq!(terms("Häuser", "german").stems, "haus");
         assert!(serde_json::from_value::<Language>("klingon".into()).is_err());
     }
 
     #[test]
-    fn no_character_makes_a_word_that_an_engine_would_split() {
+    fn no_character_produces_a_word_that_an_engine_would_split() {
         let all: String = ('\0'..='\u{1ffff}').flat_map(|c| [c, ' ']).collect();
         for word in split(&(all + &"ß".repeat(999)), Language(None)) {
             assert!(!word.text.contains(char::is_whitespace), "{word:?}");

@@ -1,5 +1,5 @@
-//! Keeps one index of a zone serving. It restarts a failed indexer from its checkpoint, drops a damaged
-//! index, and builds a successor beside the index that answers.
+//! Supervises a zone's index. Restarts a failed indexer from its checkpoint, deletes a damaged
+//! index, and builds a successor while the current index keeps serving.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -12,32 +12,32 @@ use wire::command::Refusal;
 
 use crate::engine::{Engine, EngineError, unavailable};
 use crate::feed::Feed;
-use crate::index::{Index, REFRESH_TIMEOUT, not_now};
+use crate::index::{Index, REFRESH_TIMEOUT, search_unavailable};
 use crate::indexer::{self, Indexing};
 
 const RESTART_MIN: Duration = Duration::from_millis(500);
 const RESTART_MAX: Duration = Duration::from_secs(20);
-/// A replaced index stays for running queries, and for other nodes that share it.
+/// Time for which a replaced index is kept for running queries and for other nodes that share it.
 const REMOVE_AFTER: Duration = Duration::from_secs(20);
 
 pub(crate) struct Zone {
     feed: Feed,
     pub(crate) engine: Box<dyn Engine>,
-    /// It goes on answering while its indexer is down.
+    /// The index that serves queries. It keeps serving while its indexer is down.
     serving: watch::Sender<Option<Arc<Index>>>,
 }
 
 impl Zone {
     pub(crate) fn start(feed: Feed, engine: Box<dyn Engine>) -> Arc<Self> {
         let zone = Arc::new(Self { feed, engine, serving: watch::Sender::new(None) });
-        zone.feed.site.tasks.spawn_until_stop("search index", Arc::clone(&zone).supervise());
+        zone.feed.context.tasks.spawn_until_stop("search index", Arc::clone(&zone).supervise());
         zone
     }
 
     pub(crate) async fn index(&self) -> Result<Arc<Index>, Refusal> {
         let mut serving = self.serving.subscribe();
         let opened = timeout(REFRESH_TIMEOUT, serving.wait_for(Option::is_some)).await;
-        opened.ok().and_then(|index| index.ok()?.clone()).ok_or_else(not_now)
+        opened.ok().and_then(|index| index.ok()?.clone()).ok_or_else(search_unavailable)
     }
 
     async fn supervise(self: Arc<Self>) {
@@ -52,8 +52,8 @@ impl Zone {
                 backoff.reset();
             }
             backoff.pause().await;
-            // The mount point of a failed disk may be empty now.
-            while self.engine.is_local() && self.feed.disk_trouble().is_some() {
+            // Wait for a failed disk to recover, because its mount point may be empty until then.
+            while self.engine.is_local() && self.feed.disk_fault().is_some() {
                 sleep(RESTART_MIN).await;
             }
         }
@@ -63,7 +63,7 @@ impl Zone {
         let mut generations = self.engine.generations().await?;
         generations.sort_unstable();
         let (mut index, mut indexing) = self.open(generations.first().map_or(0, |it| *it)).await?;
-        // A rebuild that was interrupted.
+        // Resume an interrupted rebuild.
         let mut unfinished = generations.last().copied().filter(|it| *it > index.generation);
         loop {
             self.serving.send_replace(Some(Arc::clone(&index)));
@@ -73,7 +73,7 @@ impl Zone {
                     index.until(|progress| progress.successor.is_some()).await;
                 }
                 let generation = unfinished.take().or(index.progress.borrow().successor);
-                self.build(generation.ok_or_else(|| unavailable("its indexer has ended"))?).await
+                self.build(generation.ok_or_else(|| unavailable("the indexer has stopped"))?).await
             };
             (index, indexing) = tokio::select! {
                 error = indexing => return Err(error),
@@ -100,7 +100,7 @@ impl Zone {
             error = &mut indexing => return Err(error),
             true = index.until(|progress| progress.has_caught_up) => {}
         }
-        tracing::info!(zone, generation, "search index is rebuilt");
+        tracing::info!(zone, generation, "search index rebuilt");
         Ok((index, indexing))
     }
 

@@ -1,4 +1,4 @@
-//! The log and the marks.
+//! Cases for the log and the marks.
 
 use bytes::Bytes;
 use conversation::log::LogRow;
@@ -7,20 +7,20 @@ use wire::limits::LOG_FRAME_BYTES;
 use wire::{Durability, Position, RegionId, Slot};
 
 use super::regions::{POLL_INTERVAL, REPLICATION_TIMEOUT};
-use super::{Bench, REGIONS, at};
+use super::{Fixture, REGIONS, at};
 use crate::contract::Mark;
 
-pub(super) async fn cases(bench: &Bench<'_>) {
-    an_append_may_be_repeated_and_every_region_reads_it(bench).await;
-    rows_of_all_epochs_show_in_the_order_of_slot_and_epoch(bench).await;
-    a_read_starts_at_its_slot_and_ends_at_its_limit(bench).await;
-    shards_do_not_mix(bench).await;
-    the_largest_frame_comes_back_whole(bench).await;
-    many_appends_at_once_are_all_there(bench).await;
-    a_trimmed_log_begins_behind_the_trim_everywhere_and_for_good(bench).await;
-    marks_grow_by_epoch_first(bench).await;
-    marks_do_not_mix(bench).await;
-    a_region_is_fresh_as_of_the_latest_time_it_said(bench).await;
+pub(super) async fn cases(fixture: &Fixture<'_>) {
+    an_append_may_be_repeated_and_every_region_reads_it(fixture).await;
+    rows_of_all_epochs_are_ordered_by_slot_and_epoch(fixture).await;
+    a_read_starts_at_its_slot_and_ends_at_its_limit(fixture).await;
+    shards_do_not_mix(fixture).await;
+    the_largest_frame_is_read_back_intact(fixture).await;
+    concurrent_appends_are_all_stored(fixture).await;
+    a_trim_is_permanent_and_reaches_every_region(fixture).await;
+    marks_grow_by_epoch_first(fixture).await;
+    marks_do_not_mix(fixture).await;
+    freshness_is_the_latest_time_written(fixture).await;
 }
 
 fn frame(text: &str) -> Bytes {
@@ -31,27 +31,31 @@ fn row(epoch: u64, slot: u64, text: &str) -> LogRow {
     LogRow { at: at(epoch, slot), frame: frame(text) }
 }
 
-async fn an_append_may_be_repeated_and_every_region_reads_it(bench: &Bench<'_>) {
-    for shard in bench.shards() {
+async fn an_append_may_be_repeated_and_every_region_reads_it(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
         for _ in 0..3 {
-            bench.store(1).append(shard, at(1, 0), frame("one")).await.expect("appended");
+            fixture.store(1).append(shard, at(1, 0), frame("one")).await.expect("appended");
         }
-        bench.store(2).append(shard, at(1, 0), frame("one")).await.expect("appended by another");
+        fixture
+            .store(2)
+            .append(shard, at(1, 0), frame("one"))
+            .await
+            .expect("appended from another region");
         for region in REGIONS {
-            let read = bench.store(region.0).read_log(shard, Slot(0), 10).await;
+            let read = fixture.store(region.0).read_log(shard, Slot(0), 10).await;
             assert_eq!(read, Ok(vec![row(1, 0, "one")]), "{shard}");
         }
     }
 }
 
-async fn rows_of_all_epochs_show_in_the_order_of_slot_and_epoch(bench: &Bench<'_>) {
-    for shard in bench.shards() {
+async fn rows_of_all_epochs_are_ordered_by_slot_and_epoch(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
         for (epoch, slot, text) in
             [(2, 1, "d"), (1, 0, "a"), (3, 1, "e"), (1, 1, "c"), (2, 0, "b"), (1, 300, "f")]
         {
-            bench.store(1).append(shard, at(epoch, slot), frame(text)).await.expect("appended");
+            fixture.store(1).append(shard, at(epoch, slot), frame(text)).await.expect("appended");
         }
-        let read = bench.store(3).read_log(shard, Slot(0), 100).await.expect("read");
+        let read = fixture.store(3).read_log(shard, Slot(0), 100).await.expect("read");
         let want = vec![
             row(1, 0, "a"),
             row(2, 0, "b"),
@@ -64,18 +68,18 @@ async fn rows_of_all_epochs_show_in_the_order_of_slot_and_epoch(bench: &Bench<'_
     }
 }
 
-async fn a_read_starts_at_its_slot_and_ends_at_its_limit(bench: &Bench<'_>) {
-    let shard = bench.shard(Durability::MultiRegion);
-    assert_eq!(bench.store(1).read_log(shard, Slot(0), 10).await, Ok(vec![]));
+async fn a_read_starts_at_its_slot_and_ends_at_its_limit(fixture: &Fixture<'_>) {
+    let shard = fixture.shard(Durability::MultiRegion);
+    assert_eq!(fixture.store(1).read_log(shard, Slot(0), 10).await, Ok(vec![]));
     for slot in 0..600 {
-        bench
+        fixture
             .store(1)
             .append(shard, at(1, slot), frame(&slot.to_string()))
             .await
             .expect("appended");
     }
     let read = |from, limit| async move {
-        bench.store(2).read_log(shard, Slot(from), limit).await.expect("read")
+        fixture.store(2).read_log(shard, Slot(from), limit).await.expect("read")
     };
     let slots = |rows: &[LogRow]| rows.iter().map(|row| row.at.slot.0).collect::<Vec<_>>();
     assert_eq!(slots(&read(250, 10).await), (250..260).collect::<Vec<_>>());
@@ -84,30 +88,30 @@ async fn a_read_starts_at_its_slot_and_ends_at_its_limit(bench: &Bench<'_>) {
     assert_eq!(slots(&read(600, 5).await), Vec::<u64>::new());
 }
 
-async fn shards_do_not_mix(bench: &Bench<'_>) {
-    let [a, b] = bench.shards();
-    let other = bench.shard(a.durability);
+async fn shards_do_not_mix(fixture: &Fixture<'_>) {
+    let [a, b] = fixture.shards();
+    let other = fixture.shard(a.durability);
     for (shard, text) in [(a, "a"), (b, "b"), (other, "other")] {
-        bench.store(1).append(shard, at(1, 5), frame(text)).await.expect("appended");
+        fixture.store(1).append(shard, at(1, 5), frame(text)).await.expect("appended");
     }
     for (shard, text) in [(a, "a"), (b, "b"), (other, "other")] {
-        assert_eq!(bench.store(1).read_log(shard, Slot(0), 10).await, Ok(vec![row(1, 5, text)]));
+        assert_eq!(fixture.store(1).read_log(shard, Slot(0), 10).await, Ok(vec![row(1, 5, text)]));
     }
 }
 
-async fn the_largest_frame_comes_back_whole(bench: &Bench<'_>) {
-    let shard = bench.shard(Durability::MultiRegion);
+async fn the_largest_frame_is_read_back_intact(fixture: &Fixture<'_>) {
+    let shard = fixture.shard(Durability::MultiRegion);
     let large: Bytes = (0..2 * LOG_FRAME_BYTES).map(|n| (n % 251) as u8).collect();
-    bench.store(1).append(shard, at(1, 0), large.clone()).await.expect("appended");
+    fixture.store(1).append(shard, at(1, 0), large.clone()).await.expect("appended");
     assert_eq!(
-        bench.store(2).read_log(shard, Slot(0), 1).await,
+        fixture.store(2).read_log(shard, Slot(0), 1).await,
         Ok(vec![LogRow { at: at(1, 0), frame: large }])
     );
 }
 
-async fn many_appends_at_once_are_all_there(bench: &Bench<'_>) {
-    for shard in bench.shards() {
-        let store = bench.store(1);
+async fn concurrent_appends_are_all_stored(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
+        let store = fixture.store(1);
         let appends = (0..200).map(|slot| {
             let store = &store;
             async move { store.append(shard, at(1, slot), frame(&format!("frame {slot}"))).await }
@@ -121,44 +125,46 @@ async fn many_appends_at_once_are_all_there(bench: &Bench<'_>) {
     }
 }
 
-async fn a_trimmed_log_begins_behind_the_trim_everywhere_and_for_good(bench: &Bench<'_>) {
-    for shard in bench.shards() {
-        let store = bench.store(1);
+async fn a_trim_is_permanent_and_reaches_every_region(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
+        let store = fixture.store(1);
         for slot in 0..20 {
             store.append(shard, at(1, slot), frame("old")).await.expect("appended");
         }
         if store.trimmed(shard).await.expect("read").is_none() {
-            return store.trim_log(shard, Slot(9)).await.expect("nothing to do");
+            return store.trim_log(shard, Slot(9)).await.expect("trimming is a no-op");
         }
         for (before, then) in [(10, 10), (4, 10), (12, 12)] {
             store.trim_log(shard, Slot(before)).await.expect("trimmed");
-            assert_eq!(bench.store(2).trimmed(shard).await, Ok(Some(Slot(then))));
+            assert_eq!(fixture.store(2).trimmed(shard).await, Ok(Some(Slot(then))));
         }
-        // Late, or from a copy that was away.
-        store.append(shard, at(1, 5), frame("old")).await.expect("taken, and dropped");
+        // Simulates a late write, or a row from a replica that was offline.
+        store.append(shard, at(1, 5), frame("old")).await.expect("accepted and discarded");
         let kept: Vec<_> = (12..20).map(|slot| row(1, slot, "old")).collect();
         for region in REGIONS {
-            // Its own copy, which may hear of it later.
-            let own = bench.subject.store(region);
+            // Read the region's own replica, which may receive the trim later.
+            let own = fixture.subject.store(region);
             let trimmed = async {
                 while own.read_log(shard, Slot(0), 100).await.expect("read") != kept {
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
             };
-            tokio::time::timeout(REPLICATION_TIMEOUT, trimmed).await.expect("it is trimmed there");
+            tokio::time::timeout(REPLICATION_TIMEOUT, trimmed)
+                .await
+                .expect("the trim reaches the region");
         }
     }
 }
 
-async fn marks_grow_by_epoch_first(bench: &Bench<'_>) {
-    for shard in bench.shards() {
+async fn marks_grow_by_epoch_first(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
         for mark in [
             Mark::Checkpoint,
             Mark::Committed,
             Mark::Consumer("push".into()),
             Mark::Follower(RegionId(2)),
         ] {
-            assert_eq!(bench.store(1).mark(shard, &mark).await, Ok(None));
+            assert_eq!(fixture.store(1).mark(shard, &mark).await, Ok(None));
             let steps: [(Position, Position); 5] = [
                 (at(1, 10), at(1, 10)),
                 (at(1, 4), at(1, 10)),
@@ -167,9 +173,9 @@ async fn marks_grow_by_epoch_first(bench: &Bench<'_>) {
                 (at(2, 9), at(2, 9)),
             ];
             for (write, then) in steps {
-                bench.store(1).write_mark(shard, &mark, write).await.expect("written");
+                fixture.store(1).write_mark(shard, &mark, write).await.expect("written");
                 assert_eq!(
-                    bench.store(1).mark(shard, &mark).await,
+                    fixture.store(1).mark(shard, &mark).await,
                     Ok(Some(then)),
                     "{mark:?} after {write:?}"
                 );
@@ -178,8 +184,8 @@ async fn marks_grow_by_epoch_first(bench: &Bench<'_>) {
     }
 }
 
-async fn marks_do_not_mix(bench: &Bench<'_>) {
-    let shard = bench.shard(Durability::MultiRegion);
+async fn marks_do_not_mix(fixture: &Fixture<'_>) {
+    let shard = fixture.shard(Durability::MultiRegion);
     let marks = [
         Mark::Checkpoint,
         Mark::Committed,
@@ -190,26 +196,30 @@ async fn marks_do_not_mix(bench: &Bench<'_>) {
         Mark::Follower(RegionId(3)),
     ];
     for (n, mark) in (1..).zip(&marks) {
-        bench.store(1).write_mark(shard, mark, at(1, n)).await.expect("written");
+        fixture.store(1).write_mark(shard, mark, at(1, n)).await.expect("written");
     }
     for (n, mark) in (1..).zip(&marks) {
-        assert_eq!(bench.store(3).mark(shard, mark).await, Ok(Some(at(1, n))), "{mark:?}");
+        assert_eq!(fixture.store(3).mark(shard, mark).await, Ok(Some(at(1, n))), "{mark:?}");
     }
 }
 
-async fn a_region_is_fresh_as_of_the_latest_time_it_said(bench: &Bench<'_>) {
+async fn freshness_is_the_latest_time_written(fixture: &Fixture<'_>) {
     let [near, far] = [RegionId(2), RegionId(3)];
-    for shard in bench.shards() {
-        let store = bench.store(1);
+    for shard in fixture.shards() {
+        let store = fixture.store(1);
         assert_eq!(store.fresh_as_of(shard, near).await, Ok(None));
-        // Today, in milliseconds since 1970.
+        // A realistic Unix time in milliseconds.
         for (write, then) in [(1_790_000_000_500, 1_790_000_000_500), (7, 1_790_000_000_500)] {
             store.write_fresh_as_of(shard, near, write).await.expect("written");
-            assert_eq!(bench.store(2).fresh_as_of(shard, near).await, Ok(Some(then)));
+            assert_eq!(fixture.store(2).fresh_as_of(shard, near).await, Ok(Some(then)));
         }
         store.write_fresh_as_of(shard, near, 1_790_000_000_501).await.expect("written");
         assert_eq!(store.fresh_as_of(shard, near).await, Ok(Some(1_790_000_000_501)));
         assert_eq!(store.fresh_as_of(shard, far).await, Ok(None), "another region");
-        assert_eq!(store.mark(shard, &Mark::Follower(near)).await, Ok(None), "it is no mark");
+        assert_eq!(
+            store.mark(shard, &Mark::Follower(near)).await,
+            Ok(None),
+            "freshness is not a mark"
+        );
     }
 }

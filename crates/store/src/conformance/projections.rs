@@ -1,4 +1,4 @@
-//! What a frame means to readers.
+//! Cases for the projections that readers query.
 
 use conversation::log::LogFrame;
 use conversation::projection::{
@@ -15,34 +15,34 @@ use wire::{
     TenantId, UserId,
 };
 
-use super::{Bench, REGIONS, at, conversation};
+use super::{Fixture, REGIONS, at, conversation};
 use crate::contract::Store;
 
-pub(super) async fn cases(bench: &Bench<'_>) {
-    what_was_never_created_is_not_there(bench).await;
-    a_conversation_is_read_as_it_was_projected(bench).await;
-    projecting_twice_is_projecting_once(bench).await;
-    pages_of_messages_are_inclusive_and_in_order(bench).await;
-    changes_go_on_after_a_ver_and_end_at_the_limit(bench).await;
-    pages_go_on_in_the_next_bucket(bench).await;
-    changes_end_at_the_first_that_is_missing(bench).await;
-    rows_of_a_later_version_are_read(bench).await;
-    a_late_projection_of_a_lost_term_changes_nothing(bench).await;
-    a_user_stream_lists_what_was_joined_and_left(bench).await;
-    heads_and_read_cursors_come_in_the_order_asked(bench).await;
-    a_cursor_never_moves_back_whoever_writes_it_and_when(bench).await;
-    replies_of_a_thread_are_found_among_other_messages(bench).await;
-    what_two_shards_write_of_a_conversation_ranks_by_its_own_epoch(bench).await;
-    a_scan_meets_what_was_born_in_a_shard_and_what_has_moved(bench).await;
+pub(super) async fn cases(fixture: &Fixture<'_>) {
+    reads_of_an_unknown_conversation_return_nothing(fixture).await;
+    a_conversation_is_read_as_it_was_projected(fixture).await;
+    projecting_a_frame_is_idempotent(fixture).await;
+    pages_of_messages_are_inclusive_and_in_order(fixture).await;
+    changes_start_after_a_ver_and_end_at_the_limit(fixture).await;
+    pages_continue_in_the_next_bucket(fixture).await;
+    changes_end_at_the_first_that_is_missing(fixture).await;
+    rows_of_a_later_version_are_read(fixture).await;
+    a_late_projection_of_a_lost_term_changes_nothing(fixture).await;
+    a_user_stream_lists_joined_and_left_conversations(fixture).await;
+    heads_and_read_cursors_are_returned_in_request_order(fixture).await;
+    a_cursor_never_moves_back_in_any_write_order(fixture).await;
+    replies_of_a_thread_are_found_among_other_messages(fixture).await;
+    rows_from_two_shards_are_ordered_by_conversation_epoch(fixture).await;
+    a_scan_finds_native_and_moved_conversations(fixture).await;
 }
 
 pub(super) fn user(name: &str) -> UserId {
-    UserId::new(name).expect("a user id")
+    UserId::new(name).expect("valid user id")
 }
 
 pub(super) fn created(members: &[&str]) -> Event {
     let members = members.iter().map(|name| (user(name), Role::Member)).collect();
-    let tenant = TenantId::new("demo").expect("a tenant");
+    let tenant = TenantId::new("demo").expect("valid tenant id");
     Event::Created(Created { tenant, name: Some("tea".into()), by: user("ann"), members })
 }
 
@@ -51,7 +51,7 @@ pub(super) fn message(seq: u64, sender: &str, body: &str) -> Event {
         seq,
         sender: user(sender),
         device: None,
-        draft: Draft::text(ClientMsgId::new(format!("m{seq}")).expect("an id"), body),
+        draft: Draft::text(ClientMsgId::new(format!("m{seq}")).expect("valid id"), body),
         recovered: false,
         reply_no: None,
         revision: None,
@@ -63,7 +63,7 @@ pub(super) fn change(id: ConversationId, ver: u64, event: Event) -> Recorded {
     Change { conversation: id, ver, epoch: Epoch(1), ts_ms: 1000 + ver, event }.into()
 }
 
-/// A frame, projected.
+/// Projects a frame with these changes.
 pub(super) async fn put(
     store: &dyn Store,
     shard: ShardId,
@@ -76,7 +76,7 @@ pub(super) async fn put(
     store.project(shard, project(&frame)).await.expect("projected");
 }
 
-/// A group with `messages` messages: ver 1 creates it, message n is ver n + 1.
+/// Creates a group with `messages` messages. Ver 1 creates the group, and message n is ver n + 1.
 async fn group(store: &dyn Store, id: ConversationId, messages: u64) -> Vec<Recorded> {
     let mut changes = vec![change(id, 1, created(&["ann", "bob"]))];
     changes.extend(
@@ -88,27 +88,27 @@ async fn group(store: &dyn Store, id: ConversationId, messages: u64) -> Vec<Reco
     changes
 }
 
-async fn what_was_never_created_is_not_there(bench: &Bench<'_>) {
-    for shard in bench.shards() {
+async fn reads_of_an_unknown_conversation_return_nothing(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
         let id = conversation(shard, 1, ConversationKind::Group);
-        let store = bench.store(1);
+        let store = fixture.store(1);
         assert_eq!(store.conversation(id).await, Ok(None));
         assert_eq!(store.messages(id, 1, 10).await, Ok(vec![]));
         assert_eq!(store.changes(id, 0, 10).await, Ok(vec![]));
         assert_eq!(store.heads(&[id]).await, Ok(vec![None]));
         assert_eq!(store.inbox(id).await, Ok(vec![]));
-        let cmid = ClientMsgId::new("m1").expect("an id");
+        let cmid = ClientMsgId::new("m1").expect("valid id");
         assert_eq!(store.dedupe(id, &user("ann"), &cmid).await, Ok(None));
     }
 }
 
-async fn a_conversation_is_read_as_it_was_projected(bench: &Bench<'_>) {
-    for shard in bench.shards() {
+async fn a_conversation_is_read_as_it_was_projected(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
         let id = conversation(shard, 1, ConversationKind::Group);
-        group(&*bench.store(1), id, 3).await;
-        // Neighbours that must not show.
-        group(&*bench.store(1), conversation(shard, 0, ConversationKind::Group), 1).await;
-        group(&*bench.store(1), conversation(shard, 2, ConversationKind::Group), 1).await;
+        group(&*fixture.store(1), id, 3).await;
+        // Adjacent conversations, which must not appear in the results.
+        group(&*fixture.store(1), conversation(shard, 0, ConversationKind::Group), 1).await;
+        group(&*fixture.store(1), conversation(shard, 2, ConversationKind::Group), 1).await;
         let members = MembersChanged {
             by: user("ann"),
             added: vec![(user("cem"), Role::Admin)],
@@ -118,11 +118,11 @@ async fn a_conversation_is_read_as_it_was_projected(bench: &Bench<'_>) {
             member_count: 3,
             invite: None,
         };
-        put(&*bench.store(1), shard, 1, 9, vec![change(id, 5, Event::MembersChanged(members))])
+        put(&*fixture.store(1), shard, 1, 9, vec![change(id, 5, Event::MembersChanged(members))])
             .await;
         for region in REGIONS {
             let loaded =
-                bench.store(region.0).conversation(id).await.expect("readable").expect("there");
+                fixture.store(region.0).conversation(id).await.expect("readable").expect("exists");
             assert_eq!(loaded.facts.map(|facts| facts.by), Some(user("ann")));
             assert_eq!(loaded.head.map(|head| (head.head_ver, head.ts_ms)), Some((5, 1005)));
             assert_eq!(loaded.last_message.map(|last| (last.seq, last.ts_ms)), Some((3, 1004)));
@@ -140,25 +140,25 @@ async fn a_conversation_is_read_as_it_was_projected(bench: &Bench<'_>) {
     }
 }
 
-async fn projecting_twice_is_projecting_once(bench: &Bench<'_>) {
-    let id = conversation(bench.shard(Durability::MultiRegion), 1, ConversationKind::Group);
-    let changes = group(&*bench.store(1), id, 5).await;
-    let before = bench.store(1).conversation(id).await;
-    group(&*bench.store(2), id, 5).await;
-    assert_eq!(bench.store(1).conversation(id).await, before);
-    assert_eq!(bench.store(1).messages(id, 1, 100).await, Ok(changes[1..].to_vec()));
+async fn projecting_a_frame_is_idempotent(fixture: &Fixture<'_>) {
+    let id = conversation(fixture.shard(Durability::MultiRegion), 1, ConversationKind::Group);
+    let changes = group(&*fixture.store(1), id, 5).await;
+    let before = fixture.store(1).conversation(id).await;
+    group(&*fixture.store(2), id, 5).await;
+    assert_eq!(fixture.store(1).conversation(id).await, before);
+    assert_eq!(fixture.store(1).messages(id, 1, 100).await, Ok(changes[1..].to_vec()));
 }
 
-async fn pages_of_messages_are_inclusive_and_in_order(bench: &Bench<'_>) {
-    for shard in bench.shards() {
+async fn pages_of_messages_are_inclusive_and_in_order(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
         let id = conversation(shard, 1, ConversationKind::Group);
-        let changes = group(&*bench.store(1), id, 260).await;
-        let store = bench.store(2);
+        let changes = group(&*fixture.store(1), id, 260).await;
+        let store = fixture.store(2);
         assert_eq!(store.messages(id, 100, 200).await, Ok(changes[100..=200].to_vec()));
         assert_eq!(
             store.messages(id, 255, 259).await,
             Ok(changes[255..=259].to_vec()),
-            "over a byte of the key"
+            "the range crosses a byte boundary of the key"
         );
         assert_eq!(store.messages(id, 260, 400).await, Ok(changes[260..].to_vec()));
         assert_eq!(store.messages(id, 300, 200).await, Ok(vec![]));
@@ -166,29 +166,29 @@ async fn pages_of_messages_are_inclusive_and_in_order(bench: &Bench<'_>) {
     }
 }
 
-async fn changes_go_on_after_a_ver_and_end_at_the_limit(bench: &Bench<'_>) {
-    for shard in bench.shards() {
+async fn changes_start_after_a_ver_and_end_at_the_limit(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
         let id = conversation(shard, 1, ConversationKind::Group);
-        let changes = group(&*bench.store(1), id, 30).await;
-        let store = bench.store(3);
+        let changes = group(&*fixture.store(1), id, 30).await;
+        let store = fixture.store(3);
         assert_eq!(store.changes(id, 0, 100).await, Ok(changes.clone()));
         assert_eq!(store.changes(id, 10, 5).await, Ok(changes[10..15].to_vec()));
         assert_eq!(store.changes(id, 31, 5).await, Ok(vec![]));
-        // A field that only a newer node knows comes back with the rest.
+        // A field that only a newer node knows is preserved.
         let known = change(id, 32, message(31, "ann", "more"));
         let longer = Recorded::from_bytes([known.bytes(), &b"later"[..]].concat().into());
-        let longer = vec![longer.expect("a change")];
-        put(&*bench.store(1), shard, 1, 9, longer.clone()).await;
+        let longer = vec![longer.expect("valid change")];
+        put(&*fixture.store(1), shard, 1, 9, longer.clone()).await;
         assert_eq!(store.changes(id, 31, 5).await, Ok(longer.clone()));
         assert_eq!(store.messages(id, 31, 31).await, Ok(longer));
     }
 }
 
-/// R5: a stamp ranks by epoch, whatever the slots say.
-async fn a_late_projection_of_a_lost_term_changes_nothing(bench: &Bench<'_>) {
-    for shard in bench.shards() {
+/// R5: stamps are ordered by epoch first, regardless of the slots.
+async fn a_late_projection_of_a_lost_term_changes_nothing(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
         let id = conversation(shard, 1, ConversationKind::Group);
-        let store = bench.store(1);
+        let store = fixture.store(1);
         let row = |text: &str, stamp| {
             let change = change(id, 2, message(1, "ann", text));
             let row = MessageRow { conversation: id, seq: 1, change: change.to_bytes().into() };
@@ -216,11 +216,12 @@ async fn a_late_projection_of_a_lost_term_changes_nothing(bench: &Bench<'_>) {
     }
 }
 
-/// Buckets hold 2,048 numbers each: pages go over their edge, and no further than there is.
-async fn pages_go_on_in_the_next_bucket(bench: &Bench<'_>) {
-    for shard in bench.shards() {
+/// A bucket holds 2,048 numbers. A page continues across a bucket boundary and ends at the last
+/// existing row.
+async fn pages_continue_in_the_next_bucket(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
         let id = conversation(shard, 1, ConversationKind::Group);
-        let store = bench.store(1);
+        let store = fixture.store(1);
         let all: Vec<Recorded> = (2_040..=2_060)
             .map(|seq| change(id, seq, message(seq, "ann", &format!("hello {seq}"))))
             .collect();
@@ -241,41 +242,41 @@ async fn pages_go_on_in_the_next_bucket(bench: &Bench<'_>) {
     }
 }
 
-/// A row is on its way: what stands behind it is not shown before it.
-async fn changes_end_at_the_first_that_is_missing(bench: &Bench<'_>) {
-    for shard in bench.shards() {
+/// While a row is still in flight, the changes after it are not returned.
+async fn changes_end_at_the_first_that_is_missing(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
         let id = conversation(shard, 1, ConversationKind::Group);
         let changes = [1, 2, 4].map(|ver| change(id, ver, created(&["ann"])));
         for (slot, change) in (0..).zip(&changes) {
-            put(&*bench.store(1), shard, 1, slot, vec![change.clone()]).await;
+            put(&*fixture.store(1), shard, 1, slot, vec![change.clone()]).await;
         }
-        assert_eq!(bench.store(1).changes(id, 0, 10).await, Ok(changes[..2].to_vec()));
-        assert_eq!(bench.store(1).changes(id, 3, 10).await, Ok(changes[2..].to_vec()));
+        assert_eq!(fixture.store(1).changes(id, 0, 10).await, Ok(changes[..2].to_vec()));
+        assert_eq!(fixture.store(1).changes(id, 3, 10).await, Ok(changes[2..].to_vec()));
     }
 }
 
-/// A later version adds fields at the end.
-async fn rows_of_a_later_version_are_read(bench: &Bench<'_>) {
-    let shard = bench.shard(Durability::MultiRegion);
+/// A later version may append fields to a row.
+async fn rows_of_a_later_version_are_read(fixture: &Fixture<'_>) {
+    let shard = fixture.shard(Durability::MultiRegion);
     let id = conversation(shard, 1, ConversationKind::Group);
-    group(&*bench.store(1), id, 1).await;
-    let before = bench.store(1).conversation(id).await.expect("readable").expect("there");
+    group(&*fixture.store(1), id, 1).await;
+    let before = fixture.store(1).conversation(id).await.expect("readable").expect("exists");
     let facts: FactsRow = before.facts.clone().expect("created");
     let (stamp, value) = (at(1, 50), facts.value());
     let longer = [&value[..], b"fields of a later version"].concat().into();
     let row = StampedRow { value: longer, ..StampedRow::new(&facts, stamp) };
-    bench.store(1).project(shard, vec![row]).await.expect("projected");
-    assert_eq!(bench.store(2).conversation(id).await, Ok(Some(before.clone())));
+    fixture.store(1).project(shard, vec![row]).await.expect("projected");
+    assert_eq!(fixture.store(2).conversation(id).await, Ok(Some(before.clone())));
 }
 
-async fn a_user_stream_lists_what_was_joined_and_left(bench: &Bench<'_>) {
-    for shard in bench.shards() {
+async fn a_user_stream_lists_joined_and_left_conversations(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
         let stream = conversation(shard, 9, ConversationKind::User);
         let [a, b] = [1, 2].map(|n| conversation(shard, n, ConversationKind::Group));
         let joined = |id, ver| {
             Event::Joined(Joined { conversation: id, name: None, joined_seq: 1, at_ver: ver })
         };
-        let store = bench.store(1);
+        let store = fixture.store(1);
         put(
             &*store,
             shard,
@@ -287,47 +288,48 @@ async fn a_user_stream_lists_what_was_joined_and_left(bench: &Bench<'_>) {
         put(&*store, shard, 1, 1, vec![change(stream, 3, joined(b, 1))]).await;
         let left = Event::Left(Left { conversation: a, at_ver: 4 });
         put(&*store, shard, 1, 2, vec![change(stream, 4, left)]).await;
-        let inbox = bench.store(2).inbox(stream).await.expect("readable");
+        let inbox = fixture.store(2).inbox(stream).await.expect("readable");
         let lines: Vec<_> =
             inbox.iter().map(|row| (row.conversation, row.at_ver, row.left)).collect();
         assert_eq!(lines, vec![(a, 4, true), (b, 1, false)]);
-        let loaded = bench.store(2).conversation(stream).await.expect("readable").expect("there");
+        let loaded =
+            fixture.store(2).conversation(stream).await.expect("readable").expect("exists");
         assert_eq!(loaded.inbox, inbox);
     }
 }
 
-async fn heads_and_read_cursors_come_in_the_order_asked(bench: &Bench<'_>) {
-    let [one, two] = bench.shards();
+async fn heads_and_read_cursors_are_returned_in_request_order(fixture: &Fixture<'_>) {
+    let [one, two] = fixture.shards();
     let a = conversation(one, 1, ConversationKind::Group);
     let b = conversation(two, 1, ConversationKind::Group);
     let none = conversation(two, 2, ConversationKind::Group);
-    group(&*bench.store(1), a, 3).await;
-    group(&*bench.store(1), b, 0).await;
-    let heads = bench.store(2).heads(&[b, none, a]).await.expect("readable");
+    group(&*fixture.store(1), a, 3).await;
+    group(&*fixture.store(1), b, 0).await;
+    let heads = fixture.store(2).heads(&[b, none, a]).await.expect("readable");
     let vers: Vec<_> =
         heads.iter().map(|heads| heads.as_ref().map(|heads| heads.head.head_ver)).collect();
     assert_eq!(vers, vec![Some(1), None, Some(4)]);
     let seqs: Vec<_> =
         heads.iter().flatten().map(|heads| heads.last_message.map(|last| last.seq)).collect();
     assert_eq!(seqs, vec![None, Some(3)]);
-    assert_eq!(bench.store(2).read_cursors(&user("ann"), &[none, a, b]).await, Ok(vec![0, 3, 0]));
-    assert_eq!(bench.store(2).read_cursors(&user("bob"), &[a]).await, Ok(vec![0]));
+    assert_eq!(fixture.store(2).read_cursors(&user("ann"), &[none, a, b]).await, Ok(vec![0, 3, 0]));
+    assert_eq!(fixture.store(2).read_cursors(&user("bob"), &[a]).await, Ok(vec![0]));
 }
 
-async fn a_cursor_never_moves_back_whoever_writes_it_and_when(bench: &Bench<'_>) {
-    for shard in bench.shards() {
+async fn a_cursor_never_moves_back_in_any_write_order(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
         let id = conversation(shard, 3, ConversationKind::Group);
-        let store = bench.store(1);
+        let store = fixture.store(1);
         group(&*store, id, 3).await;
         let cursor = |name: &str, device: Option<&str>, seq| Receipt {
             conversation: id,
             user: user(name),
             read: device.is_none(),
-            device: device.map(|device| DeviceId::new(device).expect("a device")),
+            device: device.map(|device| DeviceId::new(device).expect("valid device id")),
             seq,
             private: false,
         };
-        // The later frame, and the higher epoch, say less.
+        // The later frames and higher epochs carry lower cursors.
         for (epoch, slot, seq) in [(1, 5, 9), (2, 7, 4), (1, 6, 10), (3, 8, 2)] {
             let receipts = vec![
                 cursor("bob", None, seq),
@@ -338,7 +340,7 @@ async fn a_cursor_never_moves_back_whoever_writes_it_and_when(bench: &Bench<'_>)
             let frame = LogFrame { epoch, slot, ts_ms: 1000, changes: vec![], receipts };
             store.project(shard, project(&frame)).await.expect("projected");
         }
-        let store = bench.store(2);
+        let store = fixture.store(2);
         assert_eq!(store.reads(id, Some(user("bob"))).await, Ok(vec![cursor("bob", None, 10)]));
         let phone = cursor("bob", Some("phone"), 11);
         assert_eq!(store.delivered(id, Some(user("bob"))).await, Ok(vec![phone]));
@@ -351,23 +353,23 @@ async fn a_cursor_never_moves_back_whoever_writes_it_and_when(bench: &Bench<'_>)
     }
 }
 
-async fn replies_of_a_thread_are_found_among_other_messages(bench: &Bench<'_>) {
-    let id = conversation(bench.shard(Durability::MultiRegion), 1, ConversationKind::Group);
-    let store = &*bench.store(1);
-    let mut said = group(store, id, 3).await;
+async fn replies_of_a_thread_are_found_among_other_messages(fixture: &Fixture<'_>) {
+    let id = conversation(fixture.shard(Durability::MultiRegion), 1, ConversationKind::Group);
+    let store = &*fixture.store(1);
+    let mut written = group(store, id, 3).await;
     for (n, (seq, thread)) in [(4, 2), (5, 1), (6, 2), (7, 2)].into_iter().enumerate() {
-        let Event::Message(mut message) = said[1].event.clone() else { panic!("a message") };
+        let Event::Message(mut message) = written[1].event.clone() else { panic!("not a message") };
         message.seq = seq;
-        message.draft.client_msg_id = wire::ClientMsgId::new(format!("t-{seq}")).expect("a name");
+        message.draft.client_msg_id = wire::ClientMsgId::new(format!("t-{seq}")).expect("valid id");
         (message.draft.thread, message.reply_no) = (Some(thread), Some(1));
         let reply = change(id, seq + 1, Event::Message(message));
-        said.push(reply.clone());
+        written.push(reply.clone());
         put(store, id.shard, 1, 20 + n as u64, vec![reply]).await;
     }
-    let store = bench.store(2);
+    let store = fixture.store(2);
     let replies = async |root, from, to, limit| store.replies(id, root, from, to, limit).await;
     assert_eq!(replies(2, 3, 7, 10).await, Ok(vec![4, 6, 7]));
-    assert_eq!(replies(2, 5, 6, 10).await, Ok(vec![6]), "both ends belong to it");
+    assert_eq!(replies(2, 5, 6, 10).await, Ok(vec![6]), "both bounds are inclusive");
     assert_eq!(replies(2, 1, 7, 2).await, Ok(vec![4, 6]));
     assert_eq!((replies(1, 2, 7, 10).await, replies(3, 4, 7, 10).await), (Ok(vec![5]), Ok(vec![])));
     let found = store.messages_at(id, &[2, 4, 7, 9]).await.expect("readable");
@@ -375,9 +377,9 @@ async fn replies_of_a_thread_are_found_among_other_messages(bench: &Bench<'_>) {
     assert_eq!(seqs, [2, 4, 7]);
 }
 
-/// It leaves a shard of many terms and slots for one of few.
-async fn what_two_shards_write_of_a_conversation_ranks_by_its_own_epoch(bench: &Bench<'_>) {
-    let born = bench.shard(Durability::MultiRegion);
+/// The conversation moves from a shard with a high epoch and slot to a shard with low ones.
+async fn rows_from_two_shards_are_ordered_by_conversation_epoch(fixture: &Fixture<'_>) {
+    let born = fixture.shard(Durability::MultiRegion);
     let here = Home { generation: 1, shard: ShardId { n: born.n + 1, ..born } };
     let id = conversation(born, 1, ConversationKind::Group);
     let seen = |ver, epoch, event| {
@@ -387,43 +389,43 @@ async fn what_two_shards_write_of_a_conversation_ranks_by_its_own_epoch(bench: &
     let out = MovedOut { to: here, head_seq: 0, tenures: vec![] };
     let moved = MovedIn { here, from: born, epoch_base: Epoch(7), tenures: vec![] };
     put(
-        &*bench.store(1),
+        &*fixture.store(1),
         born,
         7,
         900,
         vec![seen(1, 7, created(&["ann"])), seen(2, 7, Event::MovedOut(out))],
     )
     .await;
-    let left = bench
+    let left = fixture
         .store(2)
         .conversation(id)
         .await
         .expect("readable")
-        .expect("there")
+        .expect("exists")
         .placement
         .expect("placed");
     assert_eq!((left.location.placement, left.location.arrived), (here, false));
     let there = vec![seen(3, 8, Event::MovedIn(moved)), seen(4, 8, message(1, "ann", "hello"))];
-    put(&*bench.store(2), here.shard, 1, 3, there).await;
-    let loaded = bench.store(1).conversation(id).await.expect("readable").expect("there");
+    put(&*fixture.store(2), here.shard, 1, 3, there).await;
+    let loaded = fixture.store(1).conversation(id).await.expect("readable").expect("exists");
     let location = loaded.placement.expect("placed").location;
     assert!(location.arrived && location.epoch_base == Epoch(7), "{location:?}");
     assert_eq!(loaded.head.map(|head| (head.head_ver, head.epoch)), Some((4, Epoch(8))));
-    assert_eq!(bench.store(1).changes(id, 0, 9).await.map(|changes| changes.len()), Ok(4));
+    assert_eq!(fixture.store(1).changes(id, 0, 9).await.map(|changes| changes.len()), Ok(4));
 }
 
-async fn a_scan_meets_what_was_born_in_a_shard_and_what_has_moved(bench: &Bench<'_>) {
+async fn a_scan_finds_native_and_moved_conversations(fixture: &Fixture<'_>) {
     // More than one page.
     const BORN: u16 = 1_100;
-    for shard in bench.shards() {
-        let other = bench.shard(shard.durability);
+    for shard in fixture.shards() {
+        let other = fixture.shard(shard.durability);
         let numbered = |n: u16| {
             let [high, low] = n.to_be_bytes();
             let mut unique = [0; 16];
             unique[..2].copy_from_slice(&[high, low]);
             ConversationId { kind: ConversationKind::Group, shard, unique }
         };
-        let store = bench.store(1);
+        let store = fixture.store(1);
         for chunk in (0..BORN).collect::<Vec<_>>().chunks(100) {
             let changes =
                 chunk.iter().map(|&n| change(numbered(n), 1, created(&["ann"]))).collect();
@@ -431,7 +433,7 @@ async fn a_scan_meets_what_was_born_in_a_shard_and_what_has_moved(bench: &Bench<
         }
         let stream = conversation(shard, 9, ConversationKind::User);
         put(&*store, shard, 1, 5, vec![change(stream, 1, created(&["ann"]))]).await;
-        // Neighbours: one stays where it is, one leaves for a third shard.
+        // Two conversations in another shard: one stays there, and one moves to a third shard.
         let [tenures, leaves] = [1, 2].map(|n| conversation(other, n, ConversationKind::Group));
         let to = Home { generation: 1, shard: ShardId { n: 999, ..other } };
         let out = Event::MovedOut(MovedOut { to, head_seq: 0, tenures: vec![] });
@@ -445,7 +447,7 @@ async fn a_scan_meets_what_was_born_in_a_shard_and_what_has_moved(bench: &Bench<
         let mut met = Vec::new();
         let mut after = None;
         loop {
-            let page = bench.store(2).conversations(shard, after).await.expect("readable");
+            let page = fixture.store(2).conversations(shard, after).await.expect("readable");
             met.extend(page.met);
             match page.next {
                 Some(next) => after = Some(next),
@@ -454,7 +456,7 @@ async fn a_scan_meets_what_was_born_in_a_shard_and_what_has_moved(bench: &Bench<
         }
         assert!(
             met.iter().all(|met| met.moved || met.head.conversation.shard == shard),
-            "no others"
+            "no unrelated conversations"
         );
         let find = |id| {
             met.iter()
@@ -470,10 +472,10 @@ async fn a_scan_meets_what_was_born_in_a_shard_and_what_has_moved(bench: &Bench<
         let all = ids.len();
         ids.sort_unstable();
         ids.dedup();
-        assert_eq!(ids.len(), all, "each once");
+        assert_eq!(ids.len(), all, "each conversation appears once");
         assert!(
             met.iter().all(|met| met.head.conversation != stream || met.head.at == at(1, 5)),
-            "with its place"
+            "the head has its log position"
         );
     }
 }

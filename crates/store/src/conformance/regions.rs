@@ -1,5 +1,5 @@
-//! What single-region shards need across regions: the leases of cores, releases, forks, and the
-//! quorum of a named region.
+//! Cases for the cross-region support of single-region shards: core leases, releases, forks, and
+//! the quorum of a specific region.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,51 +10,55 @@ use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Nonce};
 use futures_util::future::join_all;
 use wire::{Durability, Epoch, NodeId, RegionId, Slot, ZoneId};
 
-use super::{Bench, NARROW, WIDE, at};
+use super::{Fixture, NARROW, WIDE, at};
 use crate::contract::{CoreKey, StoreError};
 
-/// A write that nobody waits for must have arrived by then.
+/// Time within which an asynchronously replicated write must arrive.
 pub(super) const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(super) async fn cases(bench: &Bench<'_>) {
-    a_core_is_registered_once_and_renewed_beat_by_beat(bench).await;
-    a_broken_core_is_renewed_no_more_and_a_renewed_one_is_not_broken(bench).await;
-    of_a_renewal_and_a_break_at_once_one_is_applied(bench).await;
-    the_cores_of_a_region_are_listed_and_no_others(bench).await;
-    a_claim_says_how_its_term_is_served(bench).await;
-    a_release_stands_until_the_next_seal(bench).await;
-    a_seal_in_another_region_marks_a_fork_and_its_owner_closes_it(bench).await;
-    a_region_is_failed_over_and_back_for_all_to_see(bench).await;
-    class_region_is_kept_where_it_is_asked_for_and_comes_to_the_others_later(bench).await;
-    what_a_region_has_of_either_class_is_read_there_alone(bench).await;
-    outside_the_zone_no_region_is_asked(bench).await;
+pub(super) async fn cases(fixture: &Fixture<'_>) {
+    a_core_is_registered_once_and_renewed_beat_by_beat(fixture).await;
+    renewing_and_breaking_a_core_lease_exclude_each_other(fixture).await;
+    exactly_one_of_a_concurrent_renewal_and_break_is_applied(fixture).await;
+    the_cores_of_a_region_are_listed_and_no_others(fixture).await;
+    a_claim_records_the_fence_mode_of_its_term(fixture).await;
+    a_release_persists_until_the_next_seal(fixture).await;
+    a_seal_in_another_region_marks_a_fork_and_its_owner_closes_it(fixture).await;
+    failover_and_failback_are_visible_in_every_region(fixture).await;
+    single_region_writes_commit_locally_and_replicate_later(fixture).await;
+    a_local_view_reads_both_durabilities_from_its_own_region(fixture).await;
+    regions_outside_the_zone_are_rejected(fixture).await;
 }
 
 fn node(region: u16, name: &str) -> NodeId {
-    format!("r{region}/core/{name}").parse().expect("a node id")
+    format!("r{region}/core/{name}").parse().expect("valid node id")
 }
 
 fn core(region: u16, incarnation: u128) -> CoreKey {
     CoreKey { zone: WIDE, region: RegionId(region), incarnation: Nonce(incarnation) }
 }
 
-async fn a_core_is_registered_once_and_renewed_beat_by_beat(bench: &Bench<'_>) {
+async fn a_core_is_registered_once_and_renewed_beat_by_beat(fixture: &Fixture<'_>) {
     let (store, me, incarnation, of) =
-        (bench.store(1), node(1, "renewed"), Nonce(101), core(1, 101));
+        (fixture.store(1), node(1, "renewed"), Nonce(101), core(1, 101));
     assert_eq!(store.core_lease(of).await, Ok(None));
     assert_eq!(
         store.renew_core(WIDE, &me, incarnation, Beat(0)).await,
         Ok(Cas::Refused),
-        "it is not there"
+        "not registered"
     );
-    assert_eq!(store.break_core(of, Beat(0)).await, Ok(Cas::Refused), "it is not there");
+    assert_eq!(store.break_core(of, Beat(0)).await, Ok(Cas::Refused), "not registered");
     assert_eq!(store.register_core(WIDE, &me, incarnation).await, Ok(Cas::Applied));
-    assert_eq!(store.register_core(WIDE, &me, incarnation).await, Ok(Cas::Refused), "it is there");
+    assert_eq!(
+        store.register_core(WIDE, &me, incarnation).await,
+        Ok(Cas::Refused),
+        "already registered"
+    );
     assert_eq!(
         store.renew_core(WIDE, &me, incarnation, Beat(2)).await,
         Ok(Cas::Refused),
-        "another beat"
+        "wrong beat"
     );
     assert_eq!(store.renew_core(WIDE, &me, incarnation, Beat(1)).await, Ok(Cas::Applied));
     assert_eq!(
@@ -63,29 +67,41 @@ async fn a_core_is_registered_once_and_renewed_beat_by_beat(bench: &Bench<'_>) {
         "a beat is never used twice"
     );
     let lease = CoreLease { node: me, incarnation, beat: Beat(2), broken: false };
-    assert_eq!(bench.store(3).core_lease(of).await, Ok(Some(lease)), "and every region sees it");
+    assert_eq!(
+        fixture.store(3).core_lease(of).await,
+        Ok(Some(lease)),
+        "every region sees the lease"
+    );
 }
 
-async fn a_broken_core_is_renewed_no_more_and_a_renewed_one_is_not_broken(bench: &Bench<'_>) {
+async fn renewing_and_breaking_a_core_lease_exclude_each_other(fixture: &Fixture<'_>) {
     let (store, claimant, me, incarnation, of) =
-        (bench.store(1), bench.store(2), node(1, "broken"), Nonce(102), core(1, 102));
+        (fixture.store(1), fixture.store(2), node(1, "broken"), Nonce(102), core(1, 102));
     store.register_core(WIDE, &me, incarnation).await.expect("registered");
     store.renew_core(WIDE, &me, incarnation, Beat(1)).await.expect("renewed");
-    assert_eq!(claimant.break_core(of, Beat(1)).await, Ok(Cas::Refused), "it was renewed since");
+    assert_eq!(
+        claimant.break_core(of, Beat(1)).await,
+        Ok(Cas::Refused),
+        "the lease has been renewed since"
+    );
     assert_eq!(claimant.break_core(of, Beat(2)).await, Ok(Cas::Applied));
     assert_eq!(store.renew_core(WIDE, &me, incarnation, Beat(2)).await, Ok(Cas::Refused));
-    assert_eq!(claimant.break_core(of, Beat(2)).await, Ok(Cas::Applied), "it may be done again");
+    assert_eq!(
+        claimant.break_core(of, Beat(2)).await,
+        Ok(Cas::Applied),
+        "revocation is idempotent"
+    );
     assert_eq!(
         store.register_core(WIDE, &me, incarnation).await,
         Ok(Cas::Refused),
-        "it is broken for ever"
+        "a broken lease stays broken"
     );
-    let lease = store.core_lease(of).await.expect("readable").expect("there");
+    let lease = store.core_lease(of).await.expect("readable").expect("exists");
     assert_eq!((lease.beat, lease.broken), (Beat(2), true));
 }
 
-async fn of_a_renewal_and_a_break_at_once_one_is_applied(bench: &Bench<'_>) {
-    let (store, claimant, me) = (bench.store(1), bench.store(2), node(1, "raced"));
+async fn exactly_one_of_a_concurrent_renewal_and_break_is_applied(fixture: &Fixture<'_>) {
+    let (store, claimant, me) = (fixture.store(1), fixture.store(2), node(1, "raced"));
     for n in 110..118 {
         let (incarnation, of) = (Nonce(n), core(1, n));
         store.register_core(WIDE, &me, incarnation).await.expect("registered");
@@ -100,18 +116,18 @@ async fn of_a_renewal_and_a_break_at_once_one_is_applied(bench: &Bench<'_>) {
     }
 }
 
-async fn the_cores_of_a_region_are_listed_and_no_others(bench: &Bench<'_>) {
+async fn the_cores_of_a_region_are_listed_and_no_others(fixture: &Fixture<'_>) {
     let names = ["a", "b", "c"];
     let lives = || names.iter().zip(130u128..);
     let registrations = lives().map(|(name, incarnation)| {
-        let store = bench.store(2);
+        let store = fixture.store(2);
         async move { store.register_core(WIDE, &node(2, name), Nonce(incarnation)).await }
     });
     assert!(join_all(registrations).await.iter().all(|registered| *registered == Ok(Cas::Applied)));
-    bench.store(3).register_core(WIDE, &node(3, "a"), Nonce(140)).await.expect("registered");
-    bench.store(2).renew_core(WIDE, &node(2, "b"), Nonce(131), Beat(1)).await.expect("renewed");
-    bench.store(3).break_core(core(2, 132), Beat(1)).await.expect("broken");
-    let mut listed = bench.store(1).core_leases(WIDE, RegionId(2)).await.expect("readable");
+    fixture.store(3).register_core(WIDE, &node(3, "a"), Nonce(140)).await.expect("registered");
+    fixture.store(2).renew_core(WIDE, &node(2, "b"), Nonce(131), Beat(1)).await.expect("renewed");
+    fixture.store(3).break_core(core(2, 132), Beat(1)).await.expect("broken");
+    let mut listed = fixture.store(1).core_leases(WIDE, RegionId(2)).await.expect("readable");
     listed.sort();
     let beats = [(Beat(1), false), (Beat(2), false), (Beat(1), true)];
     let wanted = lives().zip(beats).map(|((name, incarnation), (beat, broken))| CoreLease {
@@ -123,9 +139,9 @@ async fn the_cores_of_a_region_are_listed_and_no_others(bench: &Bench<'_>) {
     assert_eq!(listed, wanted.collect::<Vec<_>>());
 }
 
-async fn a_claim_says_how_its_term_is_served(bench: &Bench<'_>) {
-    for shard in bench.shards() {
-        let store = bench.store(1);
+async fn a_claim_records_the_fence_mode_of_its_term(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
+        let store = fixture.store(1);
         for (epoch, mode) in (0..).zip([FenceMode::Lease, FenceMode::Read, FenceMode::Lease]) {
             let nonce = Nonce(u128::from(epoch) + 1);
             assert_eq!(
@@ -140,9 +156,9 @@ async fn a_claim_says_how_its_term_is_served(bench: &Bench<'_>) {
     }
 }
 
-async fn a_release_stands_until_the_next_seal(bench: &Bench<'_>) {
-    for shard in bench.shards() {
-        let (home, away) = (bench.store(1), bench.store(2));
+async fn a_release_persists_until_the_next_seal(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
+        let (home, away) = (fixture.store(1), fixture.store(2));
         home.claim(shard, Epoch(0), &node(1, "a"), Nonce(1), FenceMode::Lease)
             .await
             .expect("claimed");
@@ -155,7 +171,7 @@ async fn a_release_stands_until_the_next_seal(bench: &Bench<'_>) {
         assert_eq!(
             home.release(shard, Epoch(1), Nonce(2), Slot(5)).await,
             Ok(Cas::Refused),
-            "another's nonce"
+            "wrong nonce"
         );
         assert_eq!(home.release(shard, Epoch(1), Nonce(1), Slot(5)).await, Ok(Cas::Applied));
         away.claim(shard, Epoch(1), &node(2, "a"), Nonce(2), FenceMode::Lease)
@@ -165,17 +181,21 @@ async fn a_release_stands_until_the_next_seal(bench: &Bench<'_>) {
         assert_eq!(
             home.release(shard, Epoch(1), Nonce(1), Slot(6)).await,
             Ok(Cas::Refused),
-            "claimed over"
+            "superseded by a later claim"
         );
         away.seal(shard, Epoch(2), Nonce(2), Slot(5)).await.expect("sealed");
         let lease = away.lease(shard).await.expect("readable");
-        assert_eq!((lease.released, lease.forks), (None, vec![]), "and nothing is left behind");
+        assert_eq!(
+            (lease.released, lease.forks),
+            (None, vec![]),
+            "the release is cleared and there is no fork"
+        );
     }
 }
 
-async fn a_seal_in_another_region_marks_a_fork_and_its_owner_closes_it(bench: &Bench<'_>) {
-    let shard = bench.shard(Durability::Region);
-    let (home, away, far) = (bench.store(1), bench.store(2), bench.store(3));
+async fn a_seal_in_another_region_marks_a_fork_and_its_owner_closes_it(fixture: &Fixture<'_>) {
+    let shard = fixture.shard(Durability::Region);
+    let (home, away, far) = (fixture.store(1), fixture.store(2), fixture.store(3));
     home.claim(shard, Epoch(0), &node(1, "a"), Nonce(1), FenceMode::Lease).await.expect("claimed");
     home.seal(shard, Epoch(1), Nonce(1), Slot(0)).await.expect("sealed");
     away.claim(shard, Epoch(1), &node(2, "a"), Nonce(2), FenceMode::Lease).await.expect("claimed");
@@ -183,13 +203,18 @@ async fn a_seal_in_another_region_marks_a_fork_and_its_owner_closes_it(bench: &B
     far.claim(shard, Epoch(2), &node(3, "a"), Nonce(3), FenceMode::Lease).await.expect("claimed");
     far.seal(shard, Epoch(3), Nonce(3), Slot(9)).await.expect("sealed");
     let forks = far.lease(shard).await.expect("readable").forks;
-    let told: Vec<_> = forks.iter().map(|fork| (fork.epoch, fork.start, fork.from)).collect();
-    assert_eq!(told, [(Epoch(2), Slot(7), RegionId(1)), (Epoch(3), Slot(9), RegionId(2))]);
-    assert_eq!(forks[0].old.owner_of(Slot(8)), Some(Epoch(1)), "which owned what was left behind");
+    let listed_forks: Vec<_> =
+        forks.iter().map(|fork| (fork.epoch, fork.start, fork.from)).collect();
+    assert_eq!(listed_forks, [(Epoch(2), Slot(7), RegionId(1)), (Epoch(3), Slot(9), RegionId(2))]);
+    assert_eq!(
+        forks[0].old.owner_of(Slot(8)),
+        Some(Epoch(1)),
+        "the epoch that owned the stranded slots"
+    );
     assert_eq!(
         away.close_fork(shard, Epoch(2), Nonce(2), Epoch(2)).await,
         Ok(Cas::Refused),
-        "claimed over"
+        "superseded by a later claim"
     );
     assert_eq!(
         far.close_fork(shard, Epoch(3), Nonce(3), Epoch(1)).await,
@@ -200,44 +225,42 @@ async fn a_seal_in_another_region_marks_a_fork_and_its_owner_closes_it(bench: &B
     assert_eq!(
         far.close_fork(shard, Epoch(3), Nonce(3), Epoch(2)).await,
         Ok(Cas::Refused),
-        "it is closed once"
+        "a fork is closed only once"
     );
     assert_eq!(far.lease(shard).await.map(|lease| lease.forks), Ok(vec![forks[1].clone()]));
     assert_eq!(far.close_fork(shard, Epoch(3), Nonce(3), Epoch(3)).await, Ok(Cas::Applied));
     assert_eq!(far.lease(shard).await.map(|lease| lease.forks), Ok(vec![]));
 }
 
-async fn a_region_is_failed_over_and_back_for_all_to_see(bench: &Bench<'_>) {
-    let store = bench.store(1);
+async fn failover_and_failback_are_visible_in_every_region(fixture: &Fixture<'_>) {
+    let store = fixture.store(1);
     assert_eq!(store.failed_over(WIDE).await, Ok(BTreeSet::new()));
     assert_eq!(
         store.set_failed_over(WIDE, RegionId(2), false).await,
         Ok(Cas::Refused),
-        "it is not"
+        "not failed over"
     );
     assert_eq!(store.set_failed_over(WIDE, RegionId(2), true).await, Ok(Cas::Applied));
     assert_eq!(
         store.set_failed_over(WIDE, RegionId(2), true).await,
         Ok(Cas::Refused),
-        "it is already"
+        "already failed over"
     );
-    assert_eq!(bench.store(3).set_failed_over(WIDE, RegionId(3), true).await, Ok(Cas::Applied));
+    assert_eq!(fixture.store(3).set_failed_over(WIDE, RegionId(3), true).await, Ok(Cas::Applied));
     assert_eq!(
-        bench.store(2).failed_over(WIDE).await,
+        fixture.store(2).failed_over(WIDE).await,
         Ok(BTreeSet::from([RegionId(2), RegionId(3)]))
     );
-    assert_eq!(bench.store(3).set_failed_over(WIDE, RegionId(2), false).await, Ok(Cas::Applied));
-    assert_eq!(bench.store(2).set_failed_over(WIDE, RegionId(3), false).await, Ok(Cas::Applied));
+    assert_eq!(fixture.store(3).set_failed_over(WIDE, RegionId(2), false).await, Ok(Cas::Applied));
+    assert_eq!(fixture.store(2).set_failed_over(WIDE, RegionId(3), false).await, Ok(Cas::Applied));
     assert_eq!(store.failed_over(WIDE).await, Ok(BTreeSet::new()));
-    let outside = bench.subject.store(RegionId(2)).failed_over(NARROW).await;
+    let outside = fixture.subject.store(RegionId(2)).failed_over(NARROW).await;
     assert_eq!(outside, Err(StoreError::NotInZone { region: RegionId(2), zone: NARROW }));
 }
 
-async fn class_region_is_kept_where_it_is_asked_for_and_comes_to_the_others_later(
-    bench: &Bench<'_>,
-) {
-    let shard = bench.shard(Durability::Region);
-    let (own, other) = (bench.subject.store(RegionId(2)), bench.subject.store(RegionId(3)));
+async fn single_region_writes_commit_locally_and_replicate_later(fixture: &Fixture<'_>) {
+    let shard = fixture.shard(Durability::Region);
+    let (own, other) = (fixture.subject.store(RegionId(2)), fixture.subject.store(RegionId(3)));
     own.append(shard, at(1, 0), Bytes::from_static(b"kept in two")).await.expect("appended");
     own.write_fence(shard, Epoch(4)).await.expect("fenced");
     let row = LogRow { at: at(1, 0), frame: Bytes::from_static(b"kept in two") };
@@ -252,40 +275,42 @@ async fn class_region_is_kept_where_it_is_asked_for_and_comes_to_the_others_late
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(REPLICATION_TIMEOUT, come).await.expect("it comes to the other regions");
+    tokio::time::timeout(REPLICATION_TIMEOUT, come)
+        .await
+        .expect("the write reaches the other regions");
 }
 
-async fn what_a_region_has_of_either_class_is_read_there_alone(bench: &Bench<'_>) {
+async fn a_local_view_reads_both_durabilities_from_its_own_region(fixture: &Fixture<'_>) {
     let row = LogRow { at: at(1, 0), frame: Bytes::from_static(b"told to all") };
-    for shard in bench.shards() {
-        bench.store(1).append(shard, row.at, row.frame.clone()).await.expect("appended");
-        let here = bench.subject.store(RegionId(3)).at(RegionId(2)).here();
+    for shard in fixture.shards() {
+        fixture.store(1).append(shard, row.at, row.frame.clone()).await.expect("appended");
+        let here = fixture.subject.store(RegionId(3)).at(RegionId(2)).here();
         let come = async {
             while here.read_log(shard, Slot(0), 10).await != Ok(vec![row.clone()]) {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        tokio::time::timeout(REPLICATION_TIMEOUT, come).await.expect("it comes to region 3");
+        tokio::time::timeout(REPLICATION_TIMEOUT, come).await.expect("the write reaches region 3");
     }
-    let narrow = wire::ShardId { zone: NARROW, ..bench.shard(Durability::MultiRegion) };
+    let narrow = wire::ShardId { zone: NARROW, ..fixture.shard(Durability::MultiRegion) };
     assert_eq!(
-        bench.subject.store(RegionId(2)).here().read_log(narrow, Slot(0), 1).await,
+        fixture.subject.store(RegionId(2)).here().read_log(narrow, Slot(0), 1).await,
         Err(StoreError::NotInZone { region: RegionId(2), zone: NARROW })
     );
 }
 
-async fn outside_the_zone_no_region_is_asked(bench: &Bench<'_>) {
+async fn regions_outside_the_zone_are_rejected(fixture: &Fixture<'_>) {
     let refused = |region: u16, zone| Err(StoreError::NotInZone { region: RegionId(region), zone });
-    let outside = bench.subject.store(RegionId(2));
+    let outside = fixture.subject.store(RegionId(2));
     assert_eq!(outside.register_core(NARROW, &node(2, "a"), Nonce(1)).await, refused(2, NARROW));
     assert_eq!(
         outside.core_leases(NARROW, RegionId(1)).await,
         Err(StoreError::NotInZone { region: RegionId(2), zone: NARROW })
     );
-    let narrow = wire::ShardId { zone: NARROW, ..bench.shard(Durability::Region) };
-    let view = bench.subject.store(RegionId(1)).at(RegionId(2));
+    let narrow = wire::ShardId { zone: NARROW, ..fixture.shard(Durability::Region) };
+    let view = fixture.subject.store(RegionId(1)).at(RegionId(2));
     let append = view.append(narrow, at(1, 0), Bytes::from_static(b"x")).await;
     assert_eq!(append, Err(StoreError::NotInZone { region: RegionId(2), zone: NARROW }));
-    let nowhere = bench.store(1).core_lease(CoreKey { zone: ZoneId(77), ..core(1, 1) }).await;
+    let nowhere = fixture.store(1).core_lease(CoreKey { zone: ZoneId(77), ..core(1, 1) }).await;
     assert!(matches!(nowhere, Err(StoreError::NotInZone { .. })));
 }

@@ -1,4 +1,4 @@
-//! Nothing of a zone stands in a region outside it.
+//! Cases for data residency: no data of a zone is stored in a region outside the zone.
 
 use bytes::Bytes;
 use conversation::projection::{FactsRow, StampedRow};
@@ -7,24 +7,24 @@ use wire::{
     ConversationKind, Durability, Epoch, NodeId, RegionId, ShardId, Slot, TenantId, UserId, ZoneId,
 };
 
-use super::{Bench, NARROW, REGIONS, at, conversation};
+use super::{Fixture, NARROW, REGIONS, at, conversation};
 use crate::contract::{Mark, StoreError};
 
-pub(super) async fn cases(bench: &Bench<'_>) {
-    a_zones_bytes_are_only_in_its_regions(bench).await;
-    a_handle_outside_a_zone_may_not_even_ask(bench).await;
+pub(super) async fn cases(fixture: &Fixture<'_>) {
+    a_zones_bytes_are_only_in_its_regions(fixture).await;
+    a_handle_outside_a_zone_cannot_read_or_write(fixture).await;
 }
 
 fn narrow(durability: Durability, n: u16) -> ShardId {
     ShardId { zone: NARROW, home: RegionId(1), durability, n }
 }
 
-async fn a_zones_bytes_are_only_in_its_regions(bench: &Bench<'_>) {
+async fn a_zones_bytes_are_only_in_its_regions(fixture: &Fixture<'_>) {
     const LOGGED: &[u8] = b"only-for-region-one-in-the-log";
     const PROJECTED: &str = "only-for-region-one-projected";
     for (n, durability) in [(900, Durability::Region), (901, Durability::MultiRegion)] {
-        let (store, shard) = (bench.store(1), narrow(durability, n));
-        let owner: NodeId = "r1/core/only-for-region-one".parse().expect("a node id");
+        let (store, shard) = (fixture.store(1), narrow(durability, n));
+        let owner: NodeId = "r1/core/only-for-region-one".parse().expect("valid node id");
         store.claim(shard, Epoch(0), &owner, Nonce(1), FenceMode::Read).await.expect("claimed");
         store.append(shard, at(1, 0), Bytes::from_static(LOGGED)).await.expect("appended");
         store.write_fence(shard, Epoch(1)).await.expect("fenced");
@@ -34,9 +34,9 @@ async fn a_zones_bytes_are_only_in_its_regions(bench: &Bench<'_>) {
             .expect("marked");
         let facts = FactsRow {
             conversation: conversation(shard, 1, ConversationKind::Group),
-            tenant: TenantId::new("demo").expect("a tenant"),
+            tenant: TenantId::new("demo").expect("valid tenant id"),
             name: Some(PROJECTED.into()),
-            by: UserId::new("ann").expect("a user"),
+            by: UserId::new("ann").expect("valid user id"),
             ts_ms: 1,
             at: at(1, 0),
         };
@@ -46,14 +46,14 @@ async fn a_zones_bytes_are_only_in_its_regions(bench: &Bench<'_>) {
     for needle in [LOGGED, PROJECTED.as_bytes(), b"only-for-region-one"] {
         for region in REGIONS {
             let may = region == RegionId(1);
-            assert_eq!(bench.subject.holds(region, needle).await, may, "region {}", region.0);
+            assert_eq!(fixture.subject.holds(region, needle).await, may, "region {}", region.0);
         }
     }
 }
 
-async fn a_handle_outside_a_zone_may_not_even_ask(bench: &Bench<'_>) {
+async fn a_handle_outside_a_zone_cannot_read_or_write(fixture: &Fixture<'_>) {
     let shard = narrow(Durability::MultiRegion, 902);
-    let outside = bench.store(2);
+    let outside = fixture.store(2);
     let refused = StoreError::NotInZone { region: RegionId(2), zone: NARROW };
     assert_eq!(
         outside.append(shard, at(1, 0), Bytes::from_static(b"x")).await,
@@ -64,7 +64,7 @@ async fn a_handle_outside_a_zone_may_not_even_ask(bench: &Bench<'_>) {
     assert_eq!(outside.fence(shard).await, Err(refused));
     let nowhere = ShardId { zone: ZoneId(77), ..shard };
     let unknown = StoreError::NotInZone { region: RegionId(1), zone: ZoneId(77) };
-    assert_eq!(bench.store(1).fence(nowhere).await, Err(unknown));
+    assert_eq!(fixture.store(1).fence(nowhere).await, Err(unknown));
     let homeless = ShardId { home: RegionId(3), ..shard };
-    assert!(bench.store(1).append(homeless, at(1, 0), Bytes::from_static(b"x")).await.is_err());
+    assert!(fixture.store(1).append(homeless, at(1, 0), Bytes::from_static(b"x")).await.is_err());
 }

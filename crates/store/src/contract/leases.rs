@@ -1,4 +1,4 @@
-//! Ownership: leases of shards, timed leases of processes, and regions that are failed over.
+//! Ownership data: shard leases, timed leases of processes, and region failover flags.
 
 use std::collections::BTreeSet;
 
@@ -11,26 +11,27 @@ use super::StoreError;
 /// The key of the timed lease of one incarnation of a core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct CoreKey {
-    /// Each zone of a region has its own leases: what happens in one says nothing of the others.
+    /// The zone. A region has independent leases for each of its zones.
     pub zone: ZoneId,
     /// The core's region.
     pub region: RegionId,
-    /// The number of the process' present start.
+    /// Identifies the current run of the process.
     pub incarnation: Nonce,
 }
 
-/// The rows that are only ever written conditionally.
+/// The rows that are only written conditionally.
 ///
 /// # Errors
-/// Every method: [`StoreError`].
+/// Every method can fail with a [`StoreError`].
 #[async_trait]
 pub trait Leases: Send + Sync {
-    /// Reads the lease row serially: the read sees every conditional write answered before it.
-    /// Returns the default row when nobody ever claimed the shard.
+    /// Reads the lease row serially, which means that the read observes every conditional write
+    /// completed before it. Returns the default row if the shard has never been claimed.
     async fn lease(&self, shard: ShardId) -> Result<Lease, StoreError>;
 
-    /// Takes the term after `observed`, if `observed` is still the last one: [`Lease::claimed`].
-    /// On [`StoreError::Unknown`] read the lease again, and go on only if the nonce is yours.
+    /// Claims the term after `observed`, if `observed` is still the latest term
+    /// ([`Lease::claimed`]). After [`StoreError::Unknown`], read the lease again and continue only
+    /// if it has the caller's nonce.
     async fn claim(
         &self,
         shard: ShardId,
@@ -40,9 +41,9 @@ pub trait Leases: Send + Sync {
         fence_mode: FenceMode,
     ) -> Result<Cas, StoreError>;
 
-    /// Records that `epoch` starts at `start`, and the fork this may be, if that claim still
-    /// stands unsealed: [`Lease::sealed_at`]. On [`StoreError::Unknown`] the lease tells whether
-    /// it happened.
+    /// Records that `epoch` starts at `start`, including any resulting fork, if that claim is still
+    /// current and unsealed ([`Lease::sealed_at`]). After [`StoreError::Unknown`], the lease shows
+    /// whether the seal was applied.
     async fn seal(
         &self,
         shard: ShardId,
@@ -51,8 +52,8 @@ pub trait Leases: Send + Sync {
         start: Slot,
     ) -> Result<Cas, StoreError>;
 
-    /// Records that the owner released the shard, and that all it acknowledged stands before
-    /// `end`: [`Lease::released_at`].
+    /// Records that the owner released the shard, and that everything it acknowledged lies before
+    /// `end` ([`Lease::released_at`]).
     async fn release(
         &self,
         shard: ShardId,
@@ -61,8 +62,8 @@ pub trait Leases: Send + Sync {
         end: Slot,
     ) -> Result<Cas, StoreError>;
 
-    /// Records that the frames stranded by the fork of the term `fork` are salvaged, if the term
-    /// `epoch` is still the last one: [`Lease::closed`].
+    /// Records that the frames stranded by the fork at term `fork` have been salvaged, if `epoch`
+    /// is still the latest term ([`Lease::closed`]).
     async fn close_fork(
         &self,
         shard: ShardId,
@@ -71,8 +72,9 @@ pub trait Leases: Send + Sync {
         fork: Epoch,
     ) -> Result<Cas, StoreError>;
 
-    /// The timed leases of all incarnations of a region's cores that were registered before the
-    /// call, each read serially. A store may leave out processes that are known to have ended.
+    /// Returns the timed leases of all incarnations of a region's cores that were registered before
+    /// the call. Each lease is read serially. A store may omit processes that are known to have
+    /// exited.
     async fn core_leases(
         &self,
         zone: ZoneId,
@@ -82,7 +84,7 @@ pub trait Leases: Send + Sync {
     /// Reads one timed lease serially.
     async fn core_lease(&self, of: CoreKey) -> Result<Option<CoreLease>, StoreError>;
 
-    /// Writes a timed lease for the first time, if it is not there: [`CoreLease::registered`].
+    /// Creates a timed lease if it does not exist yet ([`CoreLease::registered`]).
     async fn register_core(
         &self,
         zone: ZoneId,
@@ -90,7 +92,8 @@ pub trait Leases: Send + Sync {
         incarnation: Nonce,
     ) -> Result<Cas, StoreError>;
 
-    /// Writes the beat after `beat`, if `beat` is there and unbroken: [`CoreLease::renewed`].
+    /// Advances a timed lease to the next beat, if it is at `beat` and not broken
+    /// ([`CoreLease::renewed`]).
     async fn renew_core(
         &self,
         zone: ZoneId,
@@ -99,14 +102,14 @@ pub trait Leases: Send + Sync {
         beat: Beat,
     ) -> Result<Cas, StoreError>;
 
-    /// Breaks a timed lease for ever, if `beat` is there: [`CoreLease::broken_at`].
+    /// Permanently breaks (revokes) a timed lease, if it is at `beat` ([`CoreLease::broken_at`]).
     async fn break_core(&self, of: CoreKey, beat: Beat) -> Result<Cas, StoreError>;
 
-    /// The regions of a zone that are failed over: other regions serve, or shall serve, their
-    /// single-region shards. Read serially.
+    /// Serially reads the regions of a zone that are failed over, meaning that other regions serve
+    /// their single-region shards or are about to.
     async fn failed_over(&self, zone: ZoneId) -> Result<BTreeSet<RegionId>, StoreError>;
 
-    /// Writes whether a region is failed over, if that is news.
+    /// Sets whether a region is failed over. The write is only applied if it changes the value.
     async fn set_failed_over(
         &self,
         zone: ZoneId,

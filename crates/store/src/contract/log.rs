@@ -1,4 +1,4 @@
-//! The fence and the log of a shard: the only commit point.
+//! The fence and the log of a shard. Appending to the log is the only commit point.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -10,22 +10,22 @@ use super::StoreError;
 /// The durable log of each shard, and the fence that guards it.
 ///
 /// # Errors
-/// Every method: [`StoreError`].
+/// Every method can fail with a [`StoreError`].
 #[async_trait]
 pub trait Log: Send + Sync {
-    /// Raises the fence to `epoch` at the class' quorum; a lower epoch changes nothing.
+    /// Raises the fence to `epoch` at the shard's quorum. A lower epoch has no effect.
     async fn write_fence(&self, shard: ShardId, epoch: Epoch) -> Result<(), StoreError>;
 
-    /// The highest fence that the class' quorum knows; 0 when there is none.
+    /// Returns the highest fence known to the shard's quorum, or 0 if there is none.
     async fn fence(&self, shard: ShardId) -> Result<Epoch, StoreError>;
 
-    /// Writes a log row. Returns `Ok` when it is on disk (fsync) at the class' quorum. The caller
-    /// may write the same frame to the same place again.
+    /// Writes a log row. Returns `Ok` once the row is fsynced at the shard's quorum. The caller may
+    /// write the same frame to the same position again.
     async fn append(&self, shard: ShardId, at: Position, frame: Bytes) -> Result<(), StoreError>;
 
-    /// Log rows from slot `from` on, at most `limit`, in the order of (slot, epoch), merged from
-    /// the class' quorum. Shows the rows of all epochs; the `starts` of the lease tell which epoch
-    /// owns a slot.
+    /// Returns at most `limit` log rows starting at slot `from`, merged from the shard's quorum and
+    /// ordered by (slot, epoch). Rows of all epochs are included. The lease's `starts` determine
+    /// which epoch owns a slot.
     async fn read_log(
         &self,
         shard: ShardId,
@@ -33,15 +33,15 @@ pub trait Log: Send + Sync {
         limit: usize,
     ) -> Result<Vec<LogRow>, StoreError>;
 
-    /// Trims the log: the rows before this slot are gone for good. Each copy drops them when it has
-    /// time, one that is away now as soon as it returns. So a read from before the slot may show
-    /// some of them for a while. A lower slot changes nothing. Confirmed as an append.
+    /// Permanently trims the log rows before this slot. Each replica deletes them asynchronously,
+    /// and an offline replica does so when it returns, so reads may return some trimmed rows for a
+    /// while. A lower slot has no effect. The write is as durable as an append.
     ///
-    /// Only [`conversation::trim`] says which slot: a row that is gone looks like a hole to a
-    /// takeover.
+    /// The slot must come from [`conversation::trim`], because a takeover cannot distinguish a
+    /// trimmed row from a gap.
     async fn trim_log(&self, shard: ShardId, before: Slot) -> Result<(), StoreError>;
 
-    /// The slot before which the log is trimmed. None when the rows of this store expire by
-    /// themselves, so that nobody has to trim it.
+    /// Returns the slot before which the log is trimmed, or `None` if this store expires rows
+    /// automatically and needs no trimming.
     async fn trimmed(&self, shard: ShardId) -> Result<Option<Slot>, StoreError>;
 }

@@ -1,4 +1,4 @@
-//! How far a shard has come, for each party that counts.
+//! Progress marks of a shard: one for each process that tracks a position in its log.
 
 use async_trait::async_trait;
 use smol_str::SmolStr;
@@ -6,40 +6,40 @@ use wire::{Position, RegionId, ShardId};
 
 use super::StoreError;
 
-/// A mark of a shard. Marks are exclusive (everything before the slot) and only ever grow, by
-/// (epoch, slot).
+/// A progress mark of a shard. A mark is exclusive, covering everything before its slot, and only
+/// increases in (epoch, slot) order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Mark {
-    /// Everything before it is projected: a takeover reads the log from here. It is on disk when
-    /// the write is confirmed, and with it every projection written before it.
+    /// Everything before this mark is projected, so a takeover reads the log from here. When the
+    /// write is confirmed, the mark and all projections written before it are on disk.
     Checkpoint,
-    /// Everything before it is acknowledged.
+    /// Everything before this mark is acknowledged.
     Committed,
-    /// The consumer of this name (1 to 64 bytes) has taken everything before it.
+    /// The named consumer has processed everything before this mark. The name has 1 to 64 bytes.
     Consumer(SmolStr),
-    /// For single-region shards, in this region while another one serves the shard: everything
-    /// before it has been replicated and projected here. A takeover by this region reads the log
+    /// For a single-region shard that another region serves: everything before this mark has been
+    /// replicated to and projected in the given region. A takeover by that region reads the log
     /// from here. As durable as a checkpoint.
     Follower(RegionId),
 }
 
-/// Positions that only grow.
+/// Monotonically increasing log positions.
 ///
 /// # Errors
-/// Every method: [`StoreError`].
+/// Every method can fail with a [`StoreError`].
 #[async_trait]
 pub trait Marks: Send + Sync {
-    /// Raises a mark; a lower position changes nothing. Only [`Mark::Checkpoint`] and
+    /// Raises a mark. A lower position has no effect. Only [`Mark::Checkpoint`] and
     /// [`Mark::Follower`] are fsynced.
     async fn write_mark(&self, shard: ShardId, mark: &Mark, at: Position)
     -> Result<(), StoreError>;
 
-    /// The highest position that the class' quorum knows for the mark.
+    /// Returns the highest position of the mark known to the shard's quorum.
     async fn mark(&self, shard: ShardId, mark: &Mark) -> Result<Option<Position>, StoreError>;
 
-    /// Records that the follower in `region` holds everything of this single-region shard that was
-    /// acknowledged before `as_of_ms` (milliseconds since 1970), as it verified with the region
-    /// that serves the shard. An earlier time changes nothing. Not fsynced.
+    /// Records that the follower in `region` holds everything that this single-region shard
+    /// acknowledged before `as_of_ms` (milliseconds since the Unix epoch), as verified with the
+    /// serving region. An earlier time has no effect. Not fsynced.
     async fn write_fresh_as_of(
         &self,
         shard: ShardId,
@@ -47,7 +47,8 @@ pub trait Marks: Send + Sync {
         as_of_ms: u64,
     ) -> Result<(), StoreError>;
 
-    /// The latest such time that the class' quorum knows, milliseconds since 1970.
+    /// Returns the latest freshness time known to the shard's quorum, in milliseconds since the
+    /// Unix epoch.
     async fn fresh_as_of(
         &self,
         shard: ShardId,

@@ -1,9 +1,9 @@
-//! What committed frames mean to readers.
+//! Projections: the read models derived from committed frames.
 
 use async_trait::async_trait;
-use conversation::dedupe::Seen;
+use conversation::dedupe::DedupeEntry;
 use conversation::projection::{ChangeEntry, HeadRow, InboxRow, LastMessageRow, StampedRow};
-use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, Needed};
+use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, RequiredMessage};
 use smol_str::SmolStr;
 use wire::change::Recorded;
 use wire::command::{InboxPreview, MessageAnnotations};
@@ -12,25 +12,25 @@ use wire::{ClientMsgId, ConversationId, Position, ShardId, UserId};
 
 use super::StoreError;
 
-/// How far a conversation has come.
+/// The latest state of a conversation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heads {
     /// The last change.
     pub head: HeadRow,
-    /// The last message; none when nothing was ever sent.
+    /// The last message, or `None` if no message was ever sent.
     pub last_message: Option<LastMessageRow>,
     /// A group's name, if it was ever renamed.
     pub new_name: Option<SmolStr>,
 }
 
-/// What a user has not read of a conversation.
+/// The unread range of a conversation for one user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unread {
-    /// Which.
+    /// The conversation's id.
     pub conversation: ConversationId,
-    /// Everything up to it is read.
+    /// The user has read all messages up to and including this seq.
     pub after_seq: u64,
-    /// The last message.
+    /// Seq of the last message.
     pub head_seq: u64,
 }
 
@@ -39,43 +39,44 @@ pub struct Unread {
 pub struct ConversationRef {
     /// The last change.
     pub head: HeadRow,
-    /// Whether the conversation was ever in another shard than the one it was born in.
+    /// Whether the conversation has ever moved out of the shard in which it was created.
     pub moved: bool,
 }
 
 /// One page of a full scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScanPage {
-    /// In an order of the store's own.
+    /// The conversations found, in a store-specific order.
     pub met: Vec<ConversationRef>,
-    /// The scan continues after this conversation; none on the last page.
+    /// The scan continues after this conversation. `None` on the last page.
     pub next: Option<ConversationId>,
 }
 
-/// Rows that are made of committed frames, and can be made again.
+/// Rows that are derived from committed frames and can be rebuilt.
 ///
 /// # Errors
-/// Every method: [`StoreError`].
+/// Every method can fail with a [`StoreError`].
 #[async_trait]
 pub trait Projections: Send + Sync {
-    /// Writes rows made of committed frames of this shard
-    /// ([`project`](conversation::projection::project)). Not fsynced: they can be made again from
-    /// the log, and a checkpoint makes durable what stands before it.
+    /// Writes rows derived from committed frames of this shard
+    /// ([`project`](conversation::projection::project)). The rows are not fsynced: they can be
+    /// rebuilt from the log, and a checkpoint makes all earlier rows durable.
     async fn project(&self, shard: ShardId, rows: Vec<StampedRow>) -> Result<(), StoreError>;
 
-    /// Everything the sequencer needs to know of a conversation; nothing when it was never
-    /// created. In single-region shards a row may belong to frames that were lost with a region;
-    /// its `at` tells.
+    /// Loads the state that the sequencer needs for a conversation, or returns `None` if the
+    /// conversation was never created. In single-region shards, a row may stem from frames that
+    /// were lost with a region. The row's `at` identifies such rows.
     async fn conversation(
         &self,
         id: ConversationId,
     ) -> Result<Option<LoadedConversation>, StoreError>;
 
-    /// The members of a channel in one of its [`CHANNEL_SEGMENTS`](wire::limits::CHANNEL_SEGMENTS).
-    /// [`Projections::conversation`] leaves them out.
+    /// Loads the members in one of a channel's
+    /// [`CHANNEL_SEGMENTS`](wire::limits::CHANNEL_SEGMENTS). [`Projections::conversation`] omits
+    /// channel members.
     async fn segment(&self, id: ConversationId, segment: u8) -> Result<LoadedSegment, StoreError>;
 
-    /// The messages from `from_seq` to `to_seq`, both inclusive, oldest first, at most 16,384.
+    /// Returns the messages from `from_seq` to `to_seq` inclusive, oldest first, at most 16,384.
     async fn messages(
         &self,
         id: ConversationId,
@@ -83,15 +84,15 @@ pub trait Projections: Send + Sync {
         to_seq: u64,
     ) -> Result<Vec<Recorded>, StoreError>;
 
-    /// The messages with these seqs, which ascend. Those that are missing are left out.
+    /// Returns the messages with these seqs, which must be ascending. Missing messages are omitted.
     async fn messages_at(
         &self,
         id: ConversationId,
         seqs: &[u64],
     ) -> Result<Vec<Recorded>, StoreError>;
 
-    /// The seqs of the replies in the thread that the message `root` started, from `from_seq` to
-    /// `to_seq`, both inclusive, ascending, at most `limit`.
+    /// Returns at most `limit` seqs of replies in the thread of message `root`, from `from_seq` to
+    /// `to_seq` inclusive, in ascending order.
     async fn replies(
         &self,
         id: ConversationId,
@@ -101,15 +102,16 @@ pub trait Projections: Send + Sync {
         limit: usize,
     ) -> Result<Vec<u64>, StoreError>;
 
-    /// A message and what others added to it, for a decision about it.
+    /// Loads a message with its reactions and reply count, for deciding a command that refers to
+    /// it.
     async fn message(
         &self,
         id: ConversationId,
-        needed: &Needed,
+        needed: &RequiredMessage,
     ) -> Result<LoadedMessage, StoreError>;
 
-    /// What others added to the messages from `from_seq` to `to_seq`, both inclusive, at most 200,
-    /// as `reader` sees it. Messages without anything are left out.
+    /// Returns the reactions and thread replies of the messages from `from_seq` to `to_seq`
+    /// inclusive, at most 200, as seen by `reader`. Messages with neither are omitted.
     async fn notes(
         &self,
         id: ConversationId,
@@ -118,9 +120,9 @@ pub trait Projections: Send + Sync {
         reader: &UserId,
     ) -> Result<Vec<MessageAnnotations>, StoreError>;
 
-    /// At most `limit` changes with a higher `ver` than `after_ver`, oldest first, without a hole:
-    /// fewer, when a row is still on its way. Each comes with its place in the log. Behind the
-    /// head there may be some that were lost with a region.
+    /// Returns at most `limit` changes after `after_ver`, oldest first, each with its log position.
+    /// The result has no gaps: it ends early if a row has not arrived yet. Changes beyond the head
+    /// may stem from frames that were lost with a region.
     async fn placed_changes(
         &self,
         id: ConversationId,
@@ -128,7 +130,7 @@ pub trait Projections: Send + Sync {
         limit: usize,
     ) -> Result<Vec<(Position, Recorded)>, StoreError>;
 
-    /// As [`Projections::placed_changes`], without what the messages say.
+    /// Like [`Projections::placed_changes`], but without the message contents.
     async fn change_entries(
         &self,
         id: ConversationId,
@@ -136,7 +138,7 @@ pub trait Projections: Send + Sync {
         limit: usize,
     ) -> Result<Vec<ChangeEntry>, StoreError>;
 
-    /// As [`Projections::placed_changes`], without the places.
+    /// Like [`Projections::placed_changes`], but without the log positions.
     async fn changes(
         &self,
         id: ConversationId,
@@ -147,17 +149,18 @@ pub trait Projections: Send + Sync {
         Ok(placed.into_iter().map(|(_, change)| change).collect())
     }
 
-    /// What a `client_msg_id` of this sender became. The caller checks [`Seen::at`] against the
-    /// `starts` of the lease: a row may belong to a frame that was voided.
+    /// Looks up the result of an earlier send with this sender and `client_msg_id`. The caller must
+    /// check [`DedupeEntry::at`] against the lease's `starts`, because the row may belong to a voided
+    /// frame.
     async fn dedupe(
         &self,
         id: ConversationId,
         sender: &UserId,
         client_msg_id: &ClientMsgId,
-    ) -> Result<Option<Seen>, StoreError>;
+    ) -> Result<Option<DedupeEntry>, StoreError>;
 
-    /// Every `client_msg_id` of this sender for which [`Projections::dedupe`] has a row, in any
-    /// order. None when there are more than `limit`.
+    /// Returns every `client_msg_id` of this sender for which [`Projections::dedupe`] has a row, in
+    /// any order. Returns `None` if there are more than `limit`.
     async fn client_msg_ids(
         &self,
         id: ConversationId,
@@ -165,45 +168,49 @@ pub trait Projections: Send + Sync {
         limit: usize,
     ) -> Result<Option<Vec<ClientMsgId>>, StoreError>;
 
-    /// The lines of a user's own stream, in the order of conversation ids. Left conversations are
-    /// included and say so.
+    /// Returns the inbox rows of a user's own stream, ordered by conversation id. Conversations
+    /// that the user has left are included and marked as left.
     async fn inbox(&self, user_stream: ConversationId) -> Result<Vec<InboxRow>, StoreError>;
 
-    /// The heads of these conversations, in their order, of any shards and zones. After a region
-    /// was lost, a head may be ahead until the next change of its conversation.
+    /// Returns the heads of these conversations in the given order. They may belong to any shards
+    /// and zones. After the loss of a region, a head may be too high until the conversation's next
+    /// change.
     async fn heads(&self, ids: &[ConversationId]) -> Result<Vec<Option<Heads>>, StoreError>;
 
-    /// One page of a scan over the conversations that have, or may have, changes in the log of this
-    /// shard: those born in it, and all of its zone and class that have moved. Continues after
-    /// `after`, which the page before named. The scan reads everything the zone holds, so it is
-    /// for the rare case that nothing else will do. It may miss conversations that are created
-    /// meanwhile.
+    /// Returns one page of a scan over the conversations that may have changes in this shard's log:
+    /// those created in the shard, and all moved conversations of the same zone and durability.
+    /// `after` is the continuation returned by the previous page. The scan reads the whole zone, so
+    /// use it only as a last resort. It may miss conversations that are created while it runs.
     async fn conversations(
         &self,
         shard: ShardId,
         after: Option<ConversationId>,
     ) -> Result<ScanPage, StoreError>;
 
-    /// How far users have read a conversation, one of them or all. Own sends count. A user may come
-    /// twice: the higher one counts.
+    /// Returns the read cursor of one user, or of all users, in a conversation. A user's own
+    /// messages count as read. If a user appears twice, the higher cursor applies.
     async fn reads(
         &self,
         id: ConversationId,
         user: Option<UserId>,
     ) -> Result<Vec<Receipt>, StoreError>;
 
-    /// As [`Projections::reads`], how far devices have got it.
+    /// Like [`Projections::reads`], but returns the delivery cursors of devices.
     async fn delivered(
         &self,
         id: ConversationId,
         user: Option<UserId>,
     ) -> Result<Vec<Receipt>, StoreError>;
 
-    /// What an inbox shows of these conversations, in their order.
-    async fn glimpses(&self, user: &UserId, of: &[Unread])
-    -> Result<Vec<InboxPreview>, StoreError>;
+    /// Returns the inbox previews of these conversations, in the given order.
+    async fn inbox_previews(
+        &self,
+        user: &UserId,
+        of: &[Unread],
+    ) -> Result<Vec<InboxPreview>, StoreError>;
 
-    /// How far a user has read these conversations (own sends count), in their order; 0: nothing.
+    /// Returns a user's read cursors for these conversations, in the given order. The user's own
+    /// messages count as read, and 0 means that nothing has been read.
     async fn read_cursors(
         &self,
         user: &UserId,

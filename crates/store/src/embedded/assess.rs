@@ -1,5 +1,5 @@
-//! Before a replica is opened: is everything there that it may have acknowledged? Reads, and
-//! changes nothing.
+//! Checks, before a replica is opened, that it still holds everything it may have acknowledged.
+//! This module only reads.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -7,17 +7,17 @@ use std::path::PathBuf;
 
 use wire::{Durability, ZoneId};
 
-use super::highwater::{Found, HighWaterFile, HighWaterMark};
+use super::highwater::{HighWaterFile, HighWaterMark, HighWaterRead};
 use super::journal::{self, Journal};
 use super::report::Finding;
-use super::tables::{self, Checked};
+use super::tables::{self, TableCheck};
 
-const UNENDED: &str = "an earlier repair of this replica did not end";
+const UNFINISHED_REPAIR: &str = "an earlier repair of this replica did not finish";
 
 /// The files of one region.
 #[derive(Clone, Debug)]
 pub(super) struct Files {
-    /// The region's folder.
+    /// The region's directory.
     pub(super) dir: PathBuf,
 }
 
@@ -30,83 +30,84 @@ impl Files {
         self.dir.join("commits")
     }
 
-    /// Where what was cut off or set aside is kept.
+    /// Returns the directory for data that recovery truncated or moved aside.
     pub(super) fn damaged(&self) -> PathBuf {
         self.dir.join("damaged")
     }
 }
 
-/// What the files say before anyone opens them.
+/// The result of inspecting a replica's files before opening it.
 #[derive(Debug)]
 pub(super) struct Assessment {
-    /// There was no replica here.
+    /// True if no replica existed in this directory.
     pub(super) is_new: bool,
     pub(super) high_water: HighWaterMark,
     pub(super) journals: Vec<Journal>,
-    /// Of tables.
+    /// Number of bytes verified in table files.
     pub(super) checked_bytes: u64,
     pub(super) findings: Vec<Finding>,
     pub(super) loss: Option<Loss>,
 }
 
-/// Acknowledged commits that are not there.
+/// Acknowledged commits that are missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Loss {
-    /// The first of them; 0: nobody knows which.
+    /// Number of the first missing commit, or 0 if unknown.
     pub(super) from: u64,
-    /// The file that should have them.
+    /// The file that should contain the commits.
     pub(super) file: PathBuf,
     pub(super) what: String,
-    pub(super) touches: Touches,
+    pub(super) scope: LossScope,
 }
 
-/// Of which zones and classes something may be lost.
+/// The zones and durabilities that a loss may affect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Touches {
-    /// Those that had something in the lost commits, by the side file.
+pub(super) enum LossScope {
+    /// Those with data in the lost commits, according to the high-water file.
     ByNumber,
-    /// Nobody knows: all of the region's zones.
+    /// Unknown, so all zones of the region.
     AllZones,
-    /// These.
+    /// An explicit set.
     These(BTreeSet<(ZoneId, Durability)>),
 }
 
 impl Loss {
     pub(super) fn of_everything(file: PathBuf, what: impl Into<String>) -> Self {
-        Self { from: 0, file, what: what.into(), touches: Touches::ByNumber }
+        Self { from: 0, file, what: what.into(), scope: LossScope::ByNumber }
     }
 
-    /// The zones and classes of which something may be lost.
+    /// Returns the zones and durabilities that may have lost data.
     pub(super) fn touched(
         &self,
         high_water: &HighWaterMark,
         zones: &[ZoneId],
     ) -> BTreeSet<(ZoneId, Durability)> {
-        match &self.touches {
-            Touches::ByNumber => high_water
+        match &self.scope {
+            LossScope::ByNumber => high_water
                 .last
                 .iter()
                 .filter(|&(_, &at)| at >= self.from)
                 .map(|(&key, _)| key)
                 .collect(),
-            Touches::AllZones => {
+            LossScope::AllZones => {
                 let classes = [Durability::Region, Durability::MultiRegion];
                 zones.iter().flat_map(|&zone| classes.map(|class| (zone, class))).collect()
             }
-            Touches::These(these) => these.clone(),
+            LossScope::These(these) => these.clone(),
         }
     }
 }
 
-/// `tables`: whether the files of the tables are read too.
+/// Inspects a replica's files. If `tables` is set, the table files are verified too.
 pub(super) fn assess(files: &Files, tables: bool) -> io::Result<Assessment> {
     let store = files.store();
-    // It comes under its name whole ([`super::engine::Engine::create`]).
+    // The database directory only gets this name once it is complete
+    // ([`super::engine::Engine::create`]).
     let is_new = !store.try_exists()?;
     let (high_water, unreadable) = match HighWaterFile::read(&files.highwater())? {
-        Found::Mark(high_water) => (high_water, false),
-        Found::Nothing => (HighWaterMark::default(), !is_new),
-        Found::Unreadable => (HighWaterMark::default(), true),
+        HighWaterRead::Mark(high_water) => (high_water, false),
+        HighWaterRead::Nothing => (HighWaterMark::default(), !is_new),
+        HighWaterRead::Unreadable => (HighWaterMark::default(), true),
     };
     let mut findings = Vec::new();
     if unreadable && !is_new {
@@ -114,9 +115,9 @@ pub(super) fn assess(files: &Files, tables: bool) -> io::Result<Assessment> {
     }
     if is_new {
         let what = if high_water.synced > 0 {
-            Some("the database is gone")
+            Some("the database is missing")
         } else if high_water.incomplete {
-            Some(UNENDED)
+            Some(UNFINISHED_REPAIR)
         } else {
             None
         };
@@ -132,11 +133,12 @@ pub(super) fn assess(files: &Files, tables: bool) -> io::Result<Assessment> {
     }
     let journals = journal::read_all(&store)?;
     let mut checked_bytes = 0;
-    let mut loss = high_water.incomplete.then(|| Loss::of_everything(store.clone(), UNENDED));
+    let mut loss =
+        high_water.incomplete.then(|| Loss::of_everything(store.clone(), UNFINISHED_REPAIR));
     if tables && loss.is_none() {
         match tables::check(&store)? {
-            Checked::Whole(bytes) => checked_bytes = bytes,
-            Checked::Damaged(file, what) => loss = Some(Loss::of_everything(file, what)),
+            TableCheck::Intact(bytes) => checked_bytes = bytes,
+            TableCheck::Damaged(file, what) => loss = Some(Loss::of_everything(file, what)),
         }
     }
     let loss = loss.or_else(|| missing_commits(&journals, &high_water, unreadable));
@@ -149,48 +151,53 @@ pub(super) fn assess(files: &Files, tables: bool) -> io::Result<Assessment> {
     Ok(Assessment { is_new, high_water, journals, checked_bytes, findings, loss })
 }
 
-/// The rules of the commit numbers, see [`super::highwater`].
+/// Finds acknowledged commits that are missing from the journals, using the commit numbers. See
+/// [`super::highwater`].
 fn missing_commits(
     journals: &[Journal],
     high_water: &HighWaterMark,
     unreadable: bool,
 ) -> Option<Loss> {
-    // Somewhere it is written that all up to here were synced.
-    let said = journals
+    // The highest commit that any commit record marks as synced.
+    let recorded = journals
         .iter()
         .flat_map(|j| j.commits.iter().chain(&j.later))
         .map(|commit| commit.synced_before)
         .max();
-    let proven = said.unwrap_or(0).max(high_water.synced);
-    let touches = if unreadable || proven > high_water.synced {
-        Touches::AllZones
+    let proven = recorded.unwrap_or(0).max(high_water.synced);
+    let scope = if unreadable || proven > high_water.synced {
+        LossScope::AllZones
     } else {
-        Touches::ByNumber
+        LossScope::ByNumber
     };
     let loss = |journal: &Journal, from: u64, what: &str| Loss {
         from,
         file: journal.path.clone(),
         what: format!(
-            "{what} at byte {}; acknowledged commits from number {from} on are destroyed",
+            "{what} at byte {}; acknowledged commits from number {from} onward are lost",
             journal.valid_end
         ),
-        touches: touches.clone(),
+        scope: scope.clone(),
     };
     let mut before: Option<(&Journal, u64)> = None;
-    // A journal that is no longer written has had commits.
+    // Every journal but the last must contain commits.
     let mut emptied: Option<&Journal> = None;
     for (index, journal) in journals.iter().enumerate() {
         for commit in &journal.commits {
             let vouched_for = commit.number <= high_water.floor + 1;
             if let Some(emptied) = emptied.take().filter(|_| !vouched_for) {
                 let from = before.map_or(0, |(_, number)| number + 1);
-                return Some(loss(emptied, from, emptied.broken.unwrap_or("it is empty")));
+                return Some(loss(emptied, from, emptied.broken.unwrap_or("the journal is empty")));
             }
             if let Some((at, number)) = before
                 && commit.number != number + 1
                 && !vouched_for
             {
-                return Some(loss(at, number + 1, at.broken.unwrap_or("it ends too early")));
+                return Some(loss(
+                    at,
+                    number + 1,
+                    at.broken.unwrap_or("the journal ends too early"),
+                ));
             }
             before = Some((journal, commit.number));
         }
@@ -200,11 +207,11 @@ fn missing_commits(
     }
     match before {
         Some((journal, number)) if number < proven => {
-            Some(loss(journal, number + 1, journal.broken.unwrap_or("it ends too early")))
+            Some(loss(journal, number + 1, journal.broken.unwrap_or("the journal ends too early")))
         }
         Some(_) => None,
-        // No journal holds a commit: fjall's tables must, and whether they do is asked once they
-        // are open. Unless the first batch is broken and others follow.
+        // No journal holds a commit, so fjall's tables must hold them all, which is checked after
+        // opening. The exception is a broken first batch that is followed by intact ones.
         None => journals
             .iter()
             .find(|j| !j.later.is_empty() && proven > 0)
@@ -223,7 +230,7 @@ mod tests {
             path: "0.jnl".into(),
             commits: numbers.map(commit).collect(),
             valid_end: 1000,
-            broken: broken.then_some("a batch without its end"),
+            broken: broken.then_some("missing batch trailer"),
             broken_bytes: 10,
             later: later.iter().copied().map(commit).collect(),
         }
@@ -238,17 +245,17 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_tail_behind_the_last_synced_commit_is_no_loss() {
+    fn a_torn_tail_after_the_last_synced_commit_is_not_a_loss() {
         assert_eq!(lost_from(&[journal(5..10, true, &[])], &high_water(9)), None);
         assert_eq!(
             lost_from(&[journal(5..10, true, &[11])], &high_water(9)),
             Some(10),
-            "11 says that 10 was synced"
+            "commit 11 records that commit 10 was synced"
         );
     }
 
     #[test]
-    fn a_journal_that_ends_before_the_high_water_is_a_loss() {
+    fn a_journal_that_ends_before_the_high_water_mark_is_a_loss() {
         assert_eq!(lost_from(&[journal(5..10, false, &[])], &high_water(10)), Some(10));
         assert_eq!(
             lost_from(&[journal(1..5, false, &[]), journal(6..10, false, &[])], &high_water(9)),
@@ -261,13 +268,13 @@ mod tests {
     }
 
     #[test]
-    fn an_old_high_water_is_made_up_for_by_later_commits() {
+    fn later_commits_compensate_for_a_stale_high_water_mark() {
         let loss = missing_commits(&[journal(1..5, true, &[6, 7])], &high_water(2), false).unwrap();
-        assert_eq!((loss.from, loss.touches), (5, Touches::AllZones));
+        assert_eq!((loss.from, loss.scope), (5, LossScope::AllZones));
     }
 
     #[test]
-    fn what_was_vouched_for_may_be_missing() {
+    fn commits_up_to_the_repair_floor_may_be_missing() {
         let repaired = HighWaterMark { floor: 5, ..high_water(9) };
         assert_eq!(
             lost_from(&[journal(1..5, false, &[]), journal(6..10, false, &[])], &repaired),
@@ -284,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repair_that_did_not_end_is_a_loss_of_everything() {
+    fn an_unfinished_repair_counts_as_a_total_loss() {
         let dir = tempfile::tempdir().unwrap();
         let files = Files { dir: dir.path().to_owned() };
         std::fs::create_dir_all(files.store().join("keyspaces")).unwrap();
@@ -299,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn only_zones_with_something_in_the_lost_commits_are_touched() {
+    fn a_loss_affects_only_zones_with_data_in_the_lost_commits() {
         let [early, late] = [ZoneId(1), ZoneId(2)].map(|zone| (zone, Durability::Region));
         let high_water = HighWaterMark { last: [(early, 4), (late, 9)].into(), ..high_water(9) };
         let loss = missing_commits(&[journal(1..6, true, &[])], &high_water, false).unwrap();

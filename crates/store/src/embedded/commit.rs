@@ -1,19 +1,21 @@
-//! The record that ends every batch in fjall's journal: the number of the commit, and how far all
-//! commits before it had been synced. Commits are numbered densely, so a hole in the journal shows.
+//! The record that ends every batch in fjall's journal. It holds the commit's number and the number
+//! of the last commit synced before it. Commit numbers are consecutive, so a gap in the journal is
+//! detectable.
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The key of the record, alone in its keyspace. Long and odd enough to find it in raw bytes.
+/// The record's key, the only one in its keyspace. It is long and unusual enough to be found in raw
+/// bytes.
 pub(super) const KEY: &[u8; 16] = b"\x00hearth\xc0mmit\xff\x01\x00\x00";
 
 const BYTES: usize = 24;
 
-/// See the module.
+/// A commit record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Commit {
-    /// From 1.
+    /// The commit's number, starting at 1.
     pub(super) number: u64,
-    /// The last one that was synced when this one was written.
+    /// Number of the last commit that was synced when this one was written.
     pub(super) synced_before: u64,
 }
 

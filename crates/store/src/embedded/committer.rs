@@ -1,19 +1,20 @@
-//! Group commit: one thread for each replica makes what waits durable with one sync, then wakes
-//! everyone who waited.
+//! Group commit: one thread per replica makes all queued writes durable with a single sync, then
+//! wakes their waiters.
 //!
-//! fjall's own commit holds its journal's lock across the sync, so many writers would queue there
-//! one sync each.
+//! fjall's own commit holds the journal lock during the sync, so concurrent writers would queue up
+//! for one sync each.
 //!
-//! The thread alternates between the two lanes of its [`Queue`]. It writes and syncs all urgent
-//! writes first, so an acknowledgement waits for log rows alone. It then writes one batch of
-//! projections, marks and copies and hands it to the operating system; the next sync carries it
-//! along.
+//! The thread alternates between the two lanes of its [`Queue`]. It first writes and syncs all
+//! urgent writes, so that an acknowledgement only waits for log rows. It then passes one batch of
+//! projections, marks and replicated writes to the operating system without syncing. The next sync
+//! covers that batch.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use wire::{Durability, RegionId, ZoneId};
 
 use super::commit::Commit;
@@ -21,10 +22,10 @@ use super::engine::Engine;
 use super::highwater::{HighWaterFile, HighWaterMark};
 use super::linger::Linger;
 use super::merge;
-use super::queue::{Done, End, Pending, Queue};
+use super::queue::{Completion, End, Pending, Queue};
 use crate::quorum::{ReplicaError, Sync, Write};
 
-/// Where writes of one replica are handed in. Dropped, it closes the replica's queue.
+/// Handle for submitting writes to a replica's commit thread. Dropping it closes the queue.
 pub(super) struct Committer {
     shared: Arc<Shared>,
 }
@@ -32,17 +33,17 @@ pub(super) struct Committer {
 struct Shared {
     region: RegionId,
     queue: Queue,
-    /// Nothing is missing here: to be said at the close.
+    /// Whether to record a clean shutdown on close, meaning that the replica has missed no writes.
     clean: AtomicBool,
     has_failed: AtomicBool,
     failure: Mutex<Option<String>>,
-    /// What the side file said last, once the thread has ended.
-    said: Mutex<Option<HighWaterMark>>,
+    /// The last content of the high-water file. Set when the thread exits.
+    final_mark: Mutex<Option<HighWaterMark>>,
 }
 
 impl Committer {
-    /// Starts the thread. It ends, and lets the engine go, after [`Committer::die`] or when this is
-    /// dropped.
+    /// Starts the commit thread. The thread exits and releases the engine after [`Committer::die`]
+    /// or when the handle is dropped.
     pub(super) fn start(
         region: RegionId,
         engine: Arc<Engine>,
@@ -56,7 +57,7 @@ impl Committer {
             clean: AtomicBool::new(false),
             has_failed: AtomicBool::new(false),
             failure: Mutex::new(None),
-            said: Mutex::new(None),
+            final_mark: Mutex::new(None),
         });
         let thread = Thread {
             engine,
@@ -70,44 +71,44 @@ impl Committer {
         Ok((Self { shared }, handle))
     }
 
-    /// Hands a write in. `done` is told, or dropped when the replica dies first.
-    pub(super) fn submit(&self, write: Arc<Write>, done: Done) -> Result<(), ReplicaError> {
+    /// Submits a write. `done` receives the result, or is dropped if the replica stops first.
+    pub(super) fn submit(&self, write: Arc<Write>, done: Completion) -> Result<(), ReplicaError> {
         self.shared.queue.push(Pending { write, done })
     }
 
-    /// At once, mid-write: what waits is dropped.
+    /// Stops the thread immediately, even in the middle of a write, and discards the queued writes.
     pub(super) fn die(&self) {
         self.shared.queue.end(End::Dead);
     }
 
-    /// Lets what was handed in be written, and ends.
+    /// Stops the thread after it has written all submitted writes.
     pub(super) fn close(self, clean: bool) {
         self.shared.clean.store(clean, Ordering::Release);
     }
 
-    /// Whether the replica stopped by itself.
+    /// Returns whether the replica stopped because of a write error.
     pub(super) fn has_failed(&self) -> bool {
         self.shared.has_failed.load(Ordering::Acquire)
     }
 
-    /// What its side file says last, to be asked when it has ended.
-    pub(super) fn last_words(&self) -> LastWords {
-        LastWords(Arc::clone(&self.shared))
+    /// Returns a handle for reading the final high-water mark after the thread has exited.
+    pub(super) fn final_mark(&self) -> FinalMark {
+        FinalMark(Arc::clone(&self.shared))
     }
 
-    /// Why the replica stopped by itself, if it did.
+    /// Returns the error that stopped the replica, if any.
     pub(super) fn failure(&self) -> Option<String> {
-        self.shared.failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.shared.failure.lock().clone()
     }
 }
 
-/// See [`Committer::last_words`].
-pub(super) struct LastWords(Arc<Shared>);
+/// See [`Committer::final_mark`].
+pub(super) struct FinalMark(Arc<Shared>);
 
-impl LastWords {
-    /// None while the thread runs.
+impl FinalMark {
+    /// Returns the final high-water mark, or `None` while the thread is running.
     pub(super) fn mark(&self) -> Option<HighWaterMark> {
-        self.0.said.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.final_mark.lock().clone()
     }
 }
 
@@ -120,17 +121,17 @@ impl Drop for Committer {
 struct Thread {
     engine: Arc<Engine>,
     highwater: HighWaterFile,
-    /// Of the last commit.
+    /// Number of the last commit.
     number: u64,
     linger: Linger,
     shared: Arc<Shared>,
 }
 
 impl Drop for Thread {
-    /// However it ends, nobody waits for it any more.
+    /// Publishes the final high-water mark and releases all waiters, however the thread exits.
     fn drop(&mut self) {
-        let said = self.highwater.mark().clone();
-        *self.shared.said.lock().unwrap_or_else(PoisonError::into_inner) = Some(said);
+        let final_mark = self.highwater.mark().clone();
+        *self.shared.final_mark.lock() = Some(final_mark);
         self.shared.queue.end(End::Dead);
     }
 }
@@ -143,9 +144,9 @@ impl Thread {
                 tracing::error!(
                     region = self.shared.region.0,
                     what,
-                    "the copy of this region cannot write and takes nothing until it can"
+                    "replica failed to write, rejecting writes until it recovers"
                 );
-                *self.shared.failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(what);
+                *self.shared.failure.lock() = Some(what);
                 self.shared.has_failed.store(true, Ordering::Release);
                 return;
             }
@@ -154,11 +155,11 @@ impl Thread {
             return;
         }
         let clean = self.shared.clean.load(Ordering::Acquire);
-        // Should it fail: an older side file proves less and is never wrong.
+        // A failure is harmless: a stale high-water file proves less, but is never wrong.
         let _ = self.highwater.rewrite(|mark| mark.clean = clean);
     }
 
-    /// Everything urgent, then a part of the background.
+    /// Commits the urgent writes, then one batch of background writes.
     fn turn(&mut self, batch: &mut Vec<Pending>) -> Result<(), String> {
         self.collect_urgent(batch);
         if !batch.is_empty() {
@@ -180,7 +181,7 @@ impl Thread {
         }
     }
 
-    /// Writes these, with a sync if one of them asks for it, and tells whoever waits.
+    /// Writes a batch, syncs it if any of its writes requires that, and notifies the waiters.
     fn commit(&mut self, batch: &mut Vec<Pending>) -> Result<(), String> {
         let held: BTreeSet<(ZoneId, Durability)> =
             batch.iter().filter_map(|pending| held(&pending.write)).collect();
@@ -195,7 +196,7 @@ impl Thread {
             return Err(error);
         }
         let cells = batch.iter().flat_map(|pending| &pending.write.cells);
-        merge::write(&self.engine, cells, commit, to_disk).map_err(words)?;
+        merge::write(&self.engine, cells, commit, to_disk).map_err(error_text)?;
         self.number = commit.number;
         if to_disk {
             self.highwater
@@ -205,16 +206,17 @@ impl Thread {
         let dead = self.shared.queue.is_dead();
         for pending in batch.drain(..) {
             match pending.done {
-                Done::Tell(waiter) if !dead => _ = waiter.send(Ok(())),
-                Done::Tell(_) => {}
-                Done::Drop(thing) => drop(thing),
+                Completion::Notify(waiter) if !dead => _ = waiter.send(Ok(())),
+                Completion::Notify(_) => {}
+                Completion::Drop(thing) => drop(thing),
             }
         }
         Ok(())
     }
 }
 
-/// A fail point of the tests: the region whose disk is broken. It does nothing elsewhere.
+/// Fail point with which tests simulate a broken disk in one region. It has no effect outside
+/// tests.
 fn broken_disk(_region: RegionId) -> Option<String> {
     fail::fail_point!("broken-disk", |region: Option<String>| {
         (region? == _region.0.to_string()).then(|| "Input/output error".to_owned())
@@ -222,7 +224,7 @@ fn broken_disk(_region: RegionId) -> Option<String> {
     None
 }
 
-fn words(error: ReplicaError) -> String {
+fn error_text(error: ReplicaError) -> String {
     match error {
         ReplicaError::Damaged(what) => what,
         ReplicaError::Gone | ReplicaError::Overloaded => format!("{error:?}"),

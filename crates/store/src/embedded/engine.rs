@@ -1,9 +1,9 @@
-//! One replica's fjall database, as tables of cells.
+//! The fjall database of one replica, accessed as tables of cells.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use fjall::config::{CompressionPolicy, PartitioningPolicy};
 use fjall::{
     CompressionType, Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode,
 };
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::commit::{self, Commit};
@@ -19,11 +20,11 @@ use super::versions;
 use crate::cell::{self, Cell, Stored, Table};
 use crate::quorum::{ReplicaError, Scan};
 
-/// Over this, fjall writes out the tables that keep the oldest journals alive. A start reads all
-/// journals.
+/// Total journal size above which fjall flushes the tables that keep the oldest journals alive.
+/// Startup reads all journals.
 const JOURNAL_BYTES: u64 = 96 * 1024 * 1024;
 
-/// How long a new database may take to close.
+/// Timeout for closing a newly created database.
 const CLOSE_WAIT: Duration = Duration::from_secs(10);
 
 /// See [`super::EmbeddedOptions`].
@@ -39,14 +40,14 @@ pub(super) struct Engine {
     tables: [Keyspace; 5],
     commits: Keyspace,
     pub(super) trims: Trims,
-    /// Dropped last: says that the files are free.
+    /// Dropped last, which signals that the files have been released.
     _open: (watch::Sender<()>, mpsc::SyncSender<()>),
 }
 
-/// Ends when a database has been closed.
+/// Signals that a database has been closed.
 #[derive(Clone)]
 pub(super) struct Closed {
-    // Nothing is ever sent on either: they err when their senders are gone.
+    // Nothing is ever sent on these channels. They return an error when their senders are dropped.
     waiting: watch::Receiver<()>,
     blocking: Arc<Mutex<mpsc::Receiver<()>>>,
 }
@@ -56,13 +57,13 @@ impl Closed {
         while self.waiting.changed().await.is_ok() {}
     }
 
-    /// Blocks, at most so long. Whether it has been closed.
+    /// Blocks for at most `longest`. Returns whether the database has been closed.
     pub(super) fn wait_blocking(&self, longest: Duration) -> bool {
-        let blocking = self.blocking.lock().unwrap_or_else(PoisonError::into_inner);
+        let blocking = self.blocking.lock();
         blocking.recv_timeout(longest) == Err(mpsc::RecvTimeoutError::Disconnected)
     }
 
-    /// Of what never was open.
+    /// Returns a signal that has already fired, for a database that was never opened.
     pub(super) fn already() -> Self {
         Self::pair().1
     }
@@ -75,8 +76,8 @@ impl Closed {
 }
 
 impl Engine {
-    /// Makes an empty database under another name and moves it here whole. A process that is killed
-    /// meanwhile leaves nothing under this name.
+    /// Creates an empty database under a temporary name and renames it to `path`. If the process is
+    /// killed before that, `path` does not exist.
     pub(super) fn create(path: &Path, sizes: Sizes) -> fjall::Result<()> {
         let draft = path.with_extension("new");
         match fs::remove_dir_all(&draft) {
@@ -87,17 +88,17 @@ impl Engine {
         engine.db.persist(PersistMode::SyncAll)?;
         drop(engine);
         if !closed.wait_blocking(CLOSE_WAIT) {
-            return Err(io::Error::other("the new database does not close").into());
+            return Err(io::Error::other("timed out closing the new database").into());
         }
         fs::rename(&draft, path)?;
         Ok(path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())?)
     }
 
-    /// Opens, or creates when there is nothing.
+    /// Opens the database, creating it if it does not exist.
     pub(super) fn open(path: &Path, sizes: Sizes) -> fjall::Result<(Self, Closed)> {
         let db = Database::builder(path)
             .cache_size(sizes.cache_bytes)
-            // What the journal holds is checked by `journal`, which reads it as it is.
+            // The `journal` module verifies the raw journal, so it must not be compressed.
             .journal_compression(CompressionType::None)
             .max_journaling_size(JOURNAL_BYTES)
             .manual_journal_persist(true)
@@ -121,21 +122,21 @@ impl Engine {
         &self.tables[table as usize]
     }
 
-    /// The table with fjall's number for it, as it stands in the journal.
+    /// Returns the table with this fjall keyspace id, as recorded in the journal.
     pub(super) fn table_numbered(&self, keyspace: u64) -> Option<Table> {
         Table::ALL.into_iter().find(|&table| self.table(table).id() == keyspace)
     }
 
-    /// The last commit that the database knows.
+    /// Returns the last commit in the database.
     pub(super) fn last_commit(&self) -> Result<Commit, ReplicaError> {
         match self.commits.get(commit::KEY).map_err(damaged)? {
             None => Ok(Commit::default()),
             Some(bytes) => Commit::from_bytes(&bytes)
-                .ok_or_else(|| ReplicaError::Damaged("a bad commit record".into())),
+                .ok_or_else(|| ReplicaError::Damaged("invalid commit record".into())),
         }
     }
 
-    /// The highest start of a process that a version of a lease stems from.
+    /// Returns the highest boot number in the version of any lease row.
     pub(super) fn highest_boot(&self) -> Result<u64, ReplicaError> {
         let mut highest = 0;
         for row in self.table(Table::Lease).iter() {
@@ -146,7 +147,7 @@ impl Engine {
         Ok(highest)
     }
 
-    /// What stands under a key, as it is on disk. Of several versions the newest.
+    /// Returns the encoded value of a key. If there are several versions, returns the newest.
     pub(super) fn raw(
         &self,
         table: Table,
@@ -189,7 +190,8 @@ impl Engine {
         Ok(out)
     }
 
-    /// Rows with their values as they are on disk. Of several versions the newest.
+    /// Returns the rows in a key range with their encoded values. If a row has several versions,
+    /// returns the newest.
     pub(super) fn raw_rows(
         &self,
         table: Table,
@@ -221,14 +223,15 @@ impl Engine {
     }
 }
 
-/// Cells that are written together.
+/// Cells that are written atomically.
 pub(super) struct Batch<'a> {
     engine: &'a Engine,
     batch: OwnedWriteBatch,
 }
 
 impl Batch<'_> {
-    /// The cell's bytes are shared, not copied: all replicas of one process keep them once.
+    /// Adds a cell. Its bytes are shared rather than copied, so all replicas in the process hold
+    /// one copy.
     pub(super) fn insert(&mut self, cell: &Cell) {
         let (table, key) = (self.engine.table(cell.table), versions::engine_key(cell));
         if cell.is_removal() {
@@ -238,8 +241,8 @@ impl Batch<'_> {
         }
     }
 
-    /// Writes all of it under this number: to disk, or so far that the end of the process cannot
-    /// lose it.
+    /// Writes the batch with this commit record. Syncs it if `to_disk` is set, and otherwise
+    /// flushes it to the OS so that it survives a process crash.
     pub(super) fn commit(mut self, commit: Commit, to_disk: bool) -> fjall::Result<()> {
         self.batch.insert(&self.engine.commits, &commit::KEY[..], &commit.to_bytes()[..]);
         let mode = if to_disk { PersistMode::SyncData } else { PersistMode::Buffer };
@@ -248,29 +251,31 @@ impl Batch<'_> {
 }
 
 fn options(table: Table, sizes: Sizes) -> KeyspaceCreateOptions {
-    // In one piece, the index of a large file has megabytes. The cache refuses such a block, so
-    // every read would fetch it and check it anew.
+    // The unpartitioned index of a large file is several megabytes. The cache rejects a block of
+    // that size, so every read would load and verify it again.
     let options = KeyspaceCreateOptions::default()
         .max_memtable_size(sizes.memtable_bytes)
         .index_block_partitioning_policy(PartitioningPolicy::all(true))
         .filter_block_partitioning_policy(PartitioningPolicy::all(true));
     match table {
-        // Frames are small and read once: what compression would save costs the committer's time at
-        // flush.
+        // Frames are small and read once, and compressing them would slow down the committer during
+        // a flush.
         Table::Log => options.data_block_compression_policy(CompressionPolicy::disabled()),
         _ => options,
     }
 }
 
 pub(super) fn damaged(error: fjall::Error) -> ReplicaError {
-    ReplicaError::Damaged(words(&error))
+    ReplicaError::Damaged(error_text(&error))
 }
 
-/// The operating system's own, where it was it that said no.
-pub(super) fn words(error: &fjall::Error) -> String {
+/// Formats an error, using the operating system's message for I/O errors.
+pub(super) fn error_text(error: &fjall::Error) -> String {
     match (io_error(error), error) {
         (Some(io), _) => io.to_string(),
-        (None, fjall::Error::Poisoned) => "an earlier write of the engine failed".to_owned(),
+        (None, fjall::Error::Poisoned) => {
+            "an earlier write in the storage engine failed".to_owned()
+        }
         (None, error) => error.to_string(),
     }
 }
@@ -296,7 +301,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_read_of_a_file_whose_index_exceeds_the_cache_fetches_a_few_blocks() {
+    async fn a_read_fetches_few_blocks_even_if_the_index_exceeds_the_cache() {
         const ROWS: u64 = 300_000;
         const FILES: u64 = 8;
         const READS: u64 = 100;
@@ -304,7 +309,8 @@ mod tests {
         let sizes = Sizes { cache_bytes: 64 * 1024, memtable_bytes: 64 * 1024 * 1024 };
         let (engine, _) = Engine::open(dir.path(), sizes).unwrap();
         let table = engine.table(Table::Projection);
-        // Files that overlap, until fjall has merged them: it keeps the index of fresh ones in memory.
+        // Write overlapping files and wait for compaction, because fjall keeps the index of freshly
+        // flushed files in memory.
         for file in 0..FILES {
             for row in (file..ROWS).step_by(FILES as usize) {
                 table.insert(row.to_be_bytes(), [0; 100]).unwrap();
@@ -313,7 +319,7 @@ mod tests {
         }
         let begun = tokio::time::Instant::now();
         while table.table_count() >= FILES as usize {
-            assert!(begun.elapsed() < Duration::from_secs(300), "the files are never merged");
+            assert!(begun.elapsed() < Duration::from_secs(300), "the files are never compacted");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let before = bytes_read_by_this_thread();

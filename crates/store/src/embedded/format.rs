@@ -1,8 +1,9 @@
-//! The format of a region's folder: a number in the file `format`, written before anything else.
+//! The format version of a region's directory: a number in the file `format`, which is written
+//! before anything else.
 //!
-//! Rows and frames are made to grow ([`conversation::projection`]), so most changes leave the
-//! number alone. A change that makes old files unreadable raises it, and folders of other formats
-//! are refused. Format 1 had no such file.
+//! Rows and frames are extensible ([`conversation::projection`]), so most changes do not affect the
+//! version. A change that makes old files unreadable increments it, and directories with another
+//! version are rejected. Format 1 had no such file.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -11,13 +12,14 @@ use std::path::Path;
 pub(super) const FORMAT: u32 = 2;
 const BEFORE_NUMBERS: u32 = 1;
 
-/// Makes sure that the folder has this program's format; a folder without data gets it. Returns the
-/// number of another format.
+/// Checks that the directory has the current format, and writes the format file if the directory
+/// has no data yet. Returns the version found if it differs.
 pub(super) fn check(folder: &Path, has_data: bool) -> io::Result<Option<u32>> {
     let path = folder.join("format");
     let found = match fs::read_to_string(&path) {
         Ok(text) => {
-            let unreadable = || io::Error::other(format!("{} holds no number", path.display()));
+            let unreadable =
+                || io::Error::other(format!("{} does not contain a number", path.display()));
             text.trim().parse().map_err(|_| unreadable())?
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound && has_data => BEFORE_NUMBERS,
@@ -30,7 +32,7 @@ pub(super) fn check(folder: &Path, has_data: bool) -> io::Result<Option<u32>> {
     Ok(Some(found).filter(|found| *found != FORMAT))
 }
 
-/// Under another name first: a file that was cut short would be no number.
+/// Writes the format file via a temporary name, because a truncated file would be unreadable.
 fn write(folder: &Path, path: &Path) -> io::Result<()> {
     let new = path.with_extension("new");
     let mut file = File::create(&new)?;
@@ -45,9 +47,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_folder_gets_the_format_and_others_are_told() {
+    fn a_new_directory_gets_the_current_format_and_other_formats_are_reported() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(check(dir.path(), true).unwrap(), Some(1), "from before there were numbers");
+        assert_eq!(
+            check(dir.path(), true).unwrap(),
+            Some(1),
+            "data without a format file is format 1"
+        );
         assert_eq!(check(dir.path(), false).unwrap(), None);
         assert_eq!(check(dir.path(), true).unwrap(), None);
         fs::write(dir.path().join("format"), "7\n").unwrap();

@@ -1,18 +1,19 @@
-//! The side file that remembers how far a replica's commits had come, so that a journal that ends
-//! too early is noticed.
+//! The high-water file, which records a replica's last synced commit so that a truncated journal is
+//! detected.
 //!
-//! fjall ends its recovery silently at the first bytes that are not a journal entry, and cuts the
-//! file there. After a power cut that is right. After a flipped bit it would drop every commit
-//! behind it, acknowledged or not. So every commit has a number ([`super::commit`]), and before a
-//! commit is acknowledged its number stands here.
+//! fjall silently ends its recovery at the first bytes that are not a journal entry, and truncates
+//! the file there. That is correct after a power failure. After a flipped bit, however, it would
+//! drop all later commits, acknowledged or not. Every commit therefore has a number
+//! ([`super::commit`]), which is written to this file before the commit is acknowledged.
 //!
-//! The file is written after every synced commit, but itself fsynced only about once a second and
-//! at the close: a process that is killed leaves it exact; a machine that loses power leaves it up
-//! to a second old, never too new. What an old one fails to prove, later commits in the journal do
-//! (each says how far all before it were synced); what nobody can prove is only the damage of the
-//! very last second before a power cut.
+//! The file is written after every synced commit, but is itself only fsynced about once per second
+//! and on close. After a process crash it is exact. After a power failure it is up to a second
+//! stale, but never ahead. Later commits in the journal compensate for a stale file, because each
+//! records the last commit synced before it. Only damage to the last second of writes before a
+//! power failure is undetectable.
 //!
-//! Two copies are written in turn, each with its checksum: a torn write spoils one.
+//! The file holds two checksummed copies that are written alternately, so a torn write corrupts
+//! only one.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -29,28 +30,29 @@ const COPY_BYTES: u64 = 4096;
 const MAGIC: u64 = u64::from_be_bytes(*b"HEARTHW1");
 const SYNC_EVERY: Duration = Duration::from_secs(1);
 
-/// What the file says.
+/// The content of the high-water file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HighWaterMark {
-    /// Grows with every write of the file: of two copies the higher is newer.
+    /// Incremented on every write of the file. The copy with the higher value is newer.
     pub(super) turn: u64,
-    /// How often this data directory was opened. Ranks conditional writes.
+    /// Number of times this data directory has been opened. Orders conditional writes across
+    /// restarts.
     pub(super) boot: u64,
-    /// The last commit that was synced, and so may have been acknowledged.
+    /// The last commit that was synced and may therefore have been acknowledged.
     pub(super) synced: u64,
-    /// Commits up to here need not be in the journal: they were vouched for when damage was
-    /// repaired.
+    /// Commits up to this number may be missing from the journal, because a repair has restored
+    /// their data.
     pub(super) floor: u64,
-    /// A repair was begun and not ended: what is here is not all that was acknowledged here.
+    /// True while a repair is unfinished, so the replica may be missing data that it acknowledged.
     pub(super) incomplete: bool,
-    /// It was closed in order, and no copy had failed to come.
+    /// True if the replica was shut down cleanly and had missed no replicated writes.
     pub(super) clean: bool,
-    /// The last synced commit with something of this zone and class that this replica must not
+    /// For each zone and durability, the last synced commit with data that this replica must not
     /// lose.
     pub(super) last: BTreeMap<(ZoneId, Durability), u64>,
 }
 
-/// The open file.
+/// The open high-water file.
 #[derive(Debug)]
 pub(super) struct HighWaterFile {
     file: File,
@@ -59,30 +61,34 @@ pub(super) struct HighWaterFile {
     dirty: bool,
 }
 
-/// What was found in the file.
+/// The result of reading the high-water file.
 #[derive(Debug)]
-pub(super) enum Found {
-    /// There is no file.
+pub(super) enum HighWaterRead {
+    /// The file does not exist.
     Nothing,
-    /// There is one, and no copy in it is whole.
+    /// The file exists, but neither copy is intact.
     Unreadable,
-    /// The newer of the whole copies.
+    /// The newest intact copy.
     Mark(HighWaterMark),
 }
 
 impl HighWaterFile {
-    /// Reads without changing anything.
-    pub(super) fn read(path: &Path) -> io::Result<Found> {
+    /// Reads the file without modifying it.
+    pub(super) fn read(path: &Path) -> io::Result<HighWaterRead> {
         let bytes = match std::fs::read(path) {
             Ok(bytes) => bytes,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Nothing),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Ok(HighWaterRead::Nothing);
+            }
             Err(error) => return Err(error),
         };
         let copies = bytes.chunks(COPY_BYTES as usize).filter_map(parse);
-        Ok(copies.max_by_key(|mark| mark.turn).map_or(Found::Unreadable, Found::Mark))
+        Ok(copies
+            .max_by_key(|mark| mark.turn)
+            .map_or(HighWaterRead::Unreadable, HighWaterRead::Mark))
     }
 
-    /// Opens or creates the file, and makes it say `mark` durably.
+    /// Opens or creates the file and durably writes `mark` to it.
     pub(super) fn open(path: &Path, mark: HighWaterMark) -> io::Result<Self> {
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
@@ -98,12 +104,12 @@ impl HighWaterFile {
         &self.mark
     }
 
-    /// Which file it is, as the file system counts them.
+    /// Returns the file's device and inode numbers.
     pub(super) fn identity(&self) -> io::Result<(u64, u64)> {
         self.file.metadata().map(|file| (file.dev(), file.ino()))
     }
 
-    /// A commit was synced. To be called before it is acknowledged.
+    /// Records a synced commit. Must be called before the commit is acknowledged.
     pub(super) fn raise(
         &mut self,
         synced: u64,
@@ -117,7 +123,7 @@ impl HighWaterFile {
         if self.synced_at.elapsed() >= SYNC_EVERY { self.sync() } else { Ok(()) }
     }
 
-    /// Changes anything else, durably.
+    /// Modifies the mark, then writes and syncs the file.
     pub(super) fn rewrite(&mut self, change: impl FnOnce(&mut HighWaterMark)) -> io::Result<()> {
         change(&mut self.mark);
         self.write()?;
@@ -142,14 +148,14 @@ impl HighWaterFile {
         out.extend_from_slice(&body);
         out.extend_from_slice(&xxh3_64(&body).to_be_bytes());
         if out.len() as u64 > COPY_BYTES {
-            return Err(io::Error::other("more zones than the high-water file has room for"));
+            return Err(io::Error::other("too many zones for the high-water file"));
         }
         self.dirty = true;
         self.file.write_all_at(&out, (self.mark.turn % 2) * COPY_BYTES)
     }
 }
 
-/// One copy, if it is whole.
+/// Parses one copy. Returns `None` if it is corrupt.
 pub(super) fn parse(copy: &[u8]) -> Option<HighWaterMark> {
     let (magic, rest) = copy.split_first_chunk::<8>()?;
     let (length, rest) = rest.split_first_chunk::<4>()?;
@@ -163,18 +169,18 @@ pub(super) fn parse(copy: &[u8]) -> Option<HighWaterMark> {
 mod tests {
     use super::*;
 
-    fn mark(found: Found) -> HighWaterMark {
+    fn mark(found: HighWaterRead) -> HighWaterMark {
         match found {
-            Found::Mark(mark) => mark,
+            HighWaterRead::Mark(mark) => mark,
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
-    fn what_was_written_is_read_and_one_spoilt_copy_costs_one_write() {
+    fn the_mark_is_read_back_and_one_corrupt_copy_loses_one_write() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("commits");
-        assert!(matches!(HighWaterFile::read(&path).unwrap(), Found::Nothing));
+        assert!(matches!(HighWaterFile::read(&path).unwrap(), HighWaterRead::Nothing));
         let mut file = HighWaterFile::open(&path, HighWaterMark::default()).unwrap();
         let zone = (ZoneId(4), Durability::Region);
         file.raise(6, [zone].into_iter()).unwrap();
@@ -189,6 +195,6 @@ mod tests {
         assert_eq!(mark(HighWaterFile::read(&path).unwrap()).synced, 6);
         bytes[(COPY_BYTES as usize - newer) + 14] ^= 1;
         std::fs::write(&path, &bytes).unwrap();
-        assert!(matches!(HighWaterFile::read(&path).unwrap(), Found::Unreadable));
+        assert!(matches!(HighWaterFile::read(&path).unwrap(), HighWaterRead::Unreadable));
     }
 }

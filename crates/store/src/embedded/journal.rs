@@ -1,16 +1,16 @@
-//! Reads fjall's journals before fjall does, and changes nothing.
+//! Reads fjall's journals before fjall opens them, without modifying them.
 //!
-//! fjall's own recovery cuts a journal at the first entry that it cannot read and says nothing;
-//! this reader knows what should have been there. It understands format 3 of fjall (`fjall 3.1`),
-//! which the `version` file names:
+//! fjall's recovery silently truncates a journal at the first entry that it cannot read. This
+//! reader can detect what is missing. It parses fjall's format 3 (`fjall 3.1`), as identified by
+//! the `version` file:
 //!
 //! ```text
 //! batch := 1, items u32, seqno u64;  item*;  3, xxh3-64 of the item bytes, "FJL\3"        (integers little endian)
 //! item  := 2, value type u8, compression u8, keyspace u64, key length u16, length u32, length on disk u32, key, value
 //! ```
 //!
-//! The file is preallocated: zeros follow the last batch. Every batch of ours ends with a
-//! [`Commit`] record.
+//! The file is preallocated, so zeros follow the last batch. Every batch that this store writes
+//! ends with a [`Commit`] record.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ const ITEM_HEAD: usize = 21;
 const BATCH_END: usize = 13;
 const MAGIC: &[u8; 4] = b"FJL\x03";
 
-/// A key and value that stand in a journal.
+/// A key and value read from a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Item {
     pub(super) keyspace: u64,
@@ -37,19 +37,19 @@ pub(super) struct Item {
 #[derive(Debug)]
 pub(super) struct Journal {
     pub(super) path: PathBuf,
-    /// Whole batches from the start of the file, in order.
+    /// The commits of the intact batches at the start of the file, in order.
     pub(super) commits: Vec<Commit>,
-    /// Where the last of them ends.
+    /// Byte offset at which the last of those batches ends.
     pub(super) valid_end: u64,
-    /// What stands there: none when the rest is zeros or nothing.
+    /// Description of the damage at `valid_end`, or `None` if only zeros follow.
     pub(super) broken: Option<&'static str>,
-    /// Bytes from there to the last one that is not zero.
+    /// Number of bytes from `valid_end` to the last non-zero byte.
     pub(super) broken_bytes: u64,
-    /// Whole batches behind the broken place.
+    /// The commits of the intact batches after the damage.
     pub(super) later: Vec<Commit>,
 }
 
-/// All journals of a database, oldest first.
+/// Reads all journals of a database, oldest first.
 pub(super) fn read_all(database: &Path) -> io::Result<Vec<Journal>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(database)? {
@@ -70,7 +70,7 @@ fn read(path: PathBuf) -> io::Result<Journal> {
     Ok(parse(path, &bytes))
 }
 
-/// A journal with these bytes.
+/// Parses the content of a journal file.
 pub(super) fn parse(path: PathBuf, bytes: &[u8]) -> Journal {
     let bytes = without_zeros(bytes);
     let mut commits = Vec::new();
@@ -82,7 +82,7 @@ pub(super) fn parse(path: PathBuf, bytes: &[u8]) -> Journal {
         }
         match batch(bytes, at) {
             Ok(batch) if seqno.is_some_and(|before| batch.seqno <= before) => {
-                break Some("a batch out of order");
+                break Some("out-of-order batch");
             }
             Ok(batch) => {
                 seqno = Some(batch.seqno);
@@ -93,7 +93,7 @@ pub(super) fn parse(path: PathBuf, bytes: &[u8]) -> Journal {
         }
     };
     let later = if broken.is_some() {
-        islands(bytes, at).map(|batch| batch.commit).collect()
+        intact_batches_from(bytes, at).map(|batch| batch.commit).collect()
     } else {
         Vec::new()
     };
@@ -101,8 +101,8 @@ pub(super) fn parse(path: PathBuf, bytes: &[u8]) -> Journal {
     Journal { path, commits, valid_end: at as u64, broken, broken_bytes, later }
 }
 
-/// What can still be read behind `valid_end`: items of whole batches, and of broken ones those that
-/// are `whole` by their own checksum.
+/// Returns the items after `valid_end` that pass the `whole` check on their own checksum, whether
+/// their batch is intact or not.
 pub(super) fn salvage(
     path: &Path,
     valid_end: u64,
@@ -111,7 +111,7 @@ pub(super) fn salvage(
     Ok(salvaged(&fs::read(path)?, valid_end, whole))
 }
 
-/// As [`salvage`], from the bytes of the file.
+/// Like [`salvage`], but takes the content of the file.
 pub(super) fn salvaged(
     bytes: &[u8],
     valid_end: u64,
@@ -126,14 +126,14 @@ pub(super) fn salvaged(
                 items.push(found.to_item(bytes));
                 at = end;
             }
-            // A batch's head or end, or damage. One byte on, an item may start.
+            // A batch header, a batch trailer or damage. An item may start at the next byte.
             _ => at += 1,
         }
     }
     items
 }
 
-/// Every batch ends in a byte that is not zero.
+/// Strips the trailing zeros. Every batch ends with a non-zero byte.
 fn without_zeros(bytes: &[u8]) -> &[u8] {
     &bytes[..bytes.iter().rposition(|&b| b != 0).map_or(0, |last| last + 1)]
 }
@@ -144,13 +144,13 @@ struct Batch {
     end: usize,
 }
 
-struct Place {
+struct ItemRanges {
     keyspace: u64,
     key: Range<usize>,
     value: Range<usize>,
 }
 
-impl Place {
+impl ItemRanges {
     fn to_item(&self, bytes: &[u8]) -> Item {
         Item {
             keyspace: self.keyspace,
@@ -161,9 +161,9 @@ impl Place {
 }
 
 fn batch(bytes: &[u8], at: usize) -> Result<Batch, &'static str> {
-    let head = bytes.get(at..at + BATCH_HEAD).ok_or("a batch that ends in its head")?;
+    let head = bytes.get(at..at + BATCH_HEAD).ok_or("truncated batch header")?;
     if head[0] != 1 {
-        return Err("bytes that do not start a batch");
+        return Err("invalid batch header");
     }
     let count = u32_at(head, 1);
     let seqno = u64_at(head, 5);
@@ -175,30 +175,30 @@ fn batch(bytes: &[u8], at: usize) -> Result<Batch, &'static str> {
         last = Some(place);
         end = after;
     }
-    let tail = bytes.get(end..end + BATCH_END).ok_or("a batch without its end")?;
+    let tail = bytes.get(end..end + BATCH_END).ok_or("missing batch trailer")?;
     if tail[0] != 3 || &tail[9..] != MAGIC {
-        return Err("a batch without its end");
+        return Err("missing batch trailer");
     }
     if u64_at(tail, 1) != xxh3_64(&bytes[first..end]) {
-        return Err("a batch whose checksum does not match");
+        return Err("batch checksum mismatch");
     }
-    let last = last.ok_or("an empty batch")?;
+    let last = last.ok_or("empty batch")?;
     if &bytes[last.key.clone()] != KEY {
-        return Err("a batch without its number");
+        return Err("batch without a commit record");
     }
-    let commit = Commit::from_bytes(&bytes[last.value]).ok_or("a batch without its number")?;
+    let commit = Commit::from_bytes(&bytes[last.value]).ok_or("batch without a commit record")?;
     Ok(Batch { seqno, commit, end: end + BATCH_END })
 }
 
-fn item(bytes: &[u8], at: usize) -> Result<(Place, usize), &'static str> {
-    const CUT: &str = "an item that is cut short";
+fn item(bytes: &[u8], at: usize) -> Result<(ItemRanges, usize), &'static str> {
+    const CUT: &str = "truncated item";
     let head = bytes.get(at..at + ITEM_HEAD).ok_or(CUT)?;
     if head[0] != 2 || head[1] > 4 || head[2] != 0 {
-        return Err("bytes that do not start an item");
+        return Err("invalid item header");
     }
     let (key, value, on_disk) = (u16_at(head, 11) as usize, u32_at(head, 13), u32_at(head, 17));
     if value != on_disk {
-        return Err("an item whose lengths disagree");
+        return Err("item with inconsistent lengths");
     }
     let key = at + ITEM_HEAD..at + ITEM_HEAD + key;
     let value = key.end..key.end + value as usize;
@@ -206,11 +206,11 @@ fn item(bytes: &[u8], at: usize) -> Result<(Place, usize), &'static str> {
         return Err(CUT);
     }
     let end = value.end;
-    Ok((Place { keyspace: u64_at(head, 3), key, value }, end))
+    Ok((ItemRanges { keyspace: u64_at(head, 3), key, value }, end))
 }
 
-/// Whole batches at or behind `from`.
-fn islands(bytes: &[u8], from: usize) -> impl Iterator<Item = Batch> + '_ {
+/// Returns the intact batches at or after offset `from`.
+fn intact_batches_from(bytes: &[u8], from: usize) -> impl Iterator<Item = Batch> + '_ {
     let mut at = from;
     std::iter::from_fn(move || {
         loop {
@@ -259,7 +259,8 @@ mod tests {
         )
     }
 
-    /// The journal of a closed database with twelve commits of two rows each.
+    /// Writes twelve commits of two rows each, closes the database, and returns the path of its
+    /// journal.
     fn written(dir: &Path) -> PathBuf {
         let sizes = Sizes { cache_bytes: 1 << 20, memtable_bytes: 1 << 20 };
         let (engine, closed) = Engine::open(dir, sizes).unwrap();
@@ -284,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fjall_wrote_is_read_and_every_commit_has_its_number() {
+    fn a_fjall_journal_is_parsed_with_all_commit_numbers() {
         let dir = tempfile::tempdir().unwrap();
         written(dir.path());
         let journals = read_all(dir.path()).unwrap();
@@ -295,13 +296,13 @@ mod tests {
     }
 
     #[test]
-    fn wherever_a_bit_flips_the_commits_before_it_and_behind_it_are_found() {
+    fn commits_before_and_after_a_flipped_bit_are_found() {
         let dir = tempfile::tempdir().unwrap();
         let path = written(dir.path());
         let original = std::fs::read(&path).unwrap();
         let used = without_zeros(&original).to_vec();
         let copy = dir.path().join("damaged");
-        // Offsets at which fjall's fields of every kind stand, one batch long.
+        // Cover every offset of one batch, and thus every kind of field in fjall's format.
         let batch_bytes = used.len() / COMMITS as usize;
         for place in 3 * batch_bytes..4 * batch_bytes {
             let mut bytes = used.clone();
@@ -310,7 +311,7 @@ mod tests {
             let journal = read(copy.clone()).unwrap();
             let found = [numbers(&journal.commits), numbers(&journal.later)].concat();
             assert!(journal.commits.len() >= 3 && found.is_sorted(), "byte {place}: {journal:?}");
-            // A flip in a sequence number is either out of order or does no harm.
+            // A flipped bit in a sequence number either breaks the order or is harmless.
             assert!(found.len() >= COMMITS as usize - 1, "byte {place}: {found:?}");
             if journal.broken.is_some() {
                 let saved = salvage(&copy, journal.valid_end, whole).unwrap().len();
@@ -320,9 +321,10 @@ mod tests {
         }
     }
 
-    /// Why this reader exists. When this test fails, fjall has become more careful, and so may we.
+    /// Demonstrates why this reader exists. If this test fails, fjall has become stricter and the
+    /// reader may no longer be needed.
     #[test]
-    fn fjall_alone_forgets_in_silence_what_stands_behind_a_flipped_bit() {
+    fn fjall_silently_drops_the_commits_after_a_flipped_bit() {
         let dir = tempfile::tempdir().unwrap();
         let path = written(dir.path());
         let mut bytes = std::fs::read(&path).unwrap();
@@ -337,7 +339,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
-        fn garbage_is_never_a_panic_and_never_a_commit(bytes in proptest::collection::vec(0..5u8, 0..400)) {
+        fn garbage_never_panics_and_never_parses_as_a_commit(bytes in proptest::collection::vec(0..5u8, 0..400)) {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join("0.jnl");
             std::fs::write(&path, &bytes).unwrap();

@@ -1,19 +1,20 @@
-//! How long the committer waits for a fuller batch.
+//! Decides how long the committer waits for more writes before it syncs a batch.
 //!
-//! Appenders that the last batch woke are likely to come again at once. When a sync is slow, the
-//! first of them would get a sync of its own, and all others would wait for it. So the committer
-//! waits until about as many have come as it woke, but never longer than a quarter of a sync, nor
-//! than the bound. One appender alone never waits: its batch woke one.
+//! The appenders that the last batch woke are likely to append again immediately. If syncs are
+//! slow, the first of them would get a sync of its own, and all others would have to wait for it.
+//! The committer therefore waits until about as many writes have arrived as the last batch
+//! completed, but no longer than a quarter of the sync time or the configured maximum. A single
+//! appender never waits, because its batch completed only one write.
 
 use std::time::{Duration, Instant};
 
-/// Shorter waits than this are not worth a sleep: the scheduler's own delay is longer.
-const WORTH_IT: Duration = Duration::from_micros(40);
+/// Shorter waits are skipped, because the scheduler's latency exceeds them.
+const WAIT_MIN: Duration = Duration::from_micros(40);
 
 #[derive(Debug)]
 pub(super) struct Linger {
     longest: Duration,
-    /// A moving average of what a synced commit takes.
+    /// Moving average of the duration of a synced commit.
     sync: Duration,
     woken: usize,
 }
@@ -23,13 +24,14 @@ impl Linger {
         Self { longest, sync: Duration::ZERO, woken: 0 }
     }
 
-    /// Until when to wait, with `waiting` already in the batch that was begun at `begun`.
+    /// Returns the deadline for a batch that was started at `begun` and holds `waiting` writes, or
+    /// `None` to commit now.
     pub(super) fn until(&self, begun: Instant, waiting: usize) -> Option<Instant> {
         let budget = self.longest.min(self.sync / 4);
-        (waiting < self.woken && budget >= WORTH_IT).then(|| begun + budget)
+        (waiting < self.woken && budget >= WAIT_MIN).then(|| begun + budget)
     }
 
-    /// A synced commit took so long and woke so many.
+    /// Records the duration of a synced commit and the number of waiters it woke.
     pub(super) fn learn(&mut self, took: Duration, woken: usize) {
         self.sync = (self.sync * 7 + took) / 8;
         self.woken = woken;
@@ -41,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_alone_never_waits_and_many_wait_no_longer_than_a_quarter_of_a_sync() {
+    fn a_single_appender_never_waits_and_many_wait_at_most_a_quarter_of_a_sync() {
         let now = Instant::now();
         let mut linger = Linger::new(Duration::from_micros(300));
         assert_eq!(linger.until(now, 1), None);
@@ -56,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fast_disk_is_not_waited_for() {
+    fn a_fast_disk_disables_the_wait() {
         let mut linger = Linger::new(Duration::from_micros(300));
         for _ in 0..100 {
             linger.learn(Duration::from_micros(90), 60);

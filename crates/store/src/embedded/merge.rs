@@ -1,8 +1,7 @@
-//! One batch of cells on its way into the engine: of each key the cell that beats all others, in
-//! key order.
+//! Merges a batch of cells into the engine. For each key, only the winning cell is inserted, in key
+//! order.
 //!
-//! Neighbours in key order share their way through the memtable, so a sorted batch is cheaper to
-//! insert.
+//! Adjacent keys share their search path in the memtable, so a sorted batch is cheaper to insert.
 
 use super::commit::Commit;
 use super::engine::{self, Engine};
@@ -10,7 +9,7 @@ use super::versions;
 use crate::cell::{self, Cell};
 use crate::quorum::ReplicaError;
 
-/// Writes as one commit what beats the present contents.
+/// Writes the cells that win against the stored values, as one commit.
 pub(super) fn write<'a>(
     engine: &Engine,
     cells: impl Iterator<Item = &'a Cell>,
@@ -18,9 +17,9 @@ pub(super) fn write<'a>(
     to_disk: bool,
 ) -> Result<(), ReplicaError> {
     let mut cells: Vec<&Cell> = engine.trims.without_trimmed(cells);
-    cells.sort_unstable_by(|a, b| place(a).cmp(&place(b)));
+    cells.sort_unstable_by(|a, b| sort_key(a).cmp(&sort_key(b)));
     let mut batch = engine.batch(cells.len() + 1);
-    for same in cells.chunk_by(|a, b| place(a) == place(b)) {
+    for same in cells.chunk_by(|a, b| sort_key(a) == sort_key(b)) {
         let new = best(same)?;
         if is_inserted_unseen(new) || beats_present(engine, new)? {
             batch.insert(new);
@@ -31,15 +30,15 @@ pub(super) fn write<'a>(
     Ok(())
 }
 
-fn place(cell: &Cell) -> (u8, &[u8]) {
+fn sort_key(cell: &Cell) -> (u8, &[u8]) {
     (cell.table as u8, &cell.key)
 }
 
-/// Of cells with one key, of which there is at least one.
+/// Returns the winner among cells with the same key. `same` must not be empty.
 fn best<'a>(same: &[&'a Cell]) -> Result<&'a Cell, ReplicaError> {
     let mut best = same[0];
     for &other in &same[1..] {
-        // Nothing but a removal can meet another.
+        // A removal only ever shares its key with other removals.
         if !other.is_removal() && beats(&other.key, &other.value, &best.value)? {
             best = other;
         }
@@ -47,8 +46,8 @@ fn best<'a>(same: &[&'a Cell]) -> Result<&'a Cell, ReplicaError> {
     Ok(best)
 }
 
-/// Whether nothing that stands under this key can matter: it is the same, or has a place of its
-/// own.
+/// Returns whether the cell can be inserted without reading the stored value, because that value is
+/// either identical or kept as a separate version.
 fn is_inserted_unseen(new: &Cell) -> bool {
     new.table.is_write_once() || versions::are_kept(new.table, &new.key)
 }
@@ -60,7 +59,7 @@ fn beats_present(engine: &Engine, new: &Cell) -> Result<bool, ReplicaError> {
     }
 }
 
-/// A present content that is damaged is beaten by anything.
+/// Returns whether `new` wins against `present`. A corrupt stored value always loses.
 fn beats(key: &[u8], new: &[u8], present: &[u8]) -> Result<bool, ReplicaError> {
     let new = cell::peek(key, new).map_err(|e| ReplicaError::Damaged(e.to_string()))?;
     Ok(cell::peek(key, present).map_or(true, |present| cell::beats(new, present)))

@@ -1,11 +1,13 @@
-//! The writes that wait for a replica's commit thread, in two lanes.
+//! The queue of writes for a replica's commit thread. It has two lanes.
 //!
-//! **Urgent**: log rows, fences and leases. Somebody waits for their sync, so they never queue behind rows.
-//! **Background**: projections, marks and copies, in the order in which they came. A checkpoint promises that
-//! every projection written before it is durable, so it stays behind them in this lane, although it
-//! is synced.
+//! The **urgent** lane holds log rows, fences and leases. Callers wait for their sync, so they
+//! never queue behind projection rows. The **background** lane holds projections, marks and
+//! asynchronously replicated writes, in arrival order. A checkpoint guarantees that every
+//! projection written before it is durable, so it stays behind those projections in this lane even
+//! though it is synced.
 //!
-//! Each lane is bounded in writes and bytes. A full lane refuses ([`ReplicaError::Overloaded`]).
+//! Each lane is bounded in writes and bytes. A full lane rejects writes with
+//! [`ReplicaError::Overloaded`].
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -16,39 +18,39 @@ use tokio::sync::oneshot;
 use crate::cell::Table;
 use crate::quorum::{ReplicaError, Sync, Write};
 
-/// Bounds of one lane.
+/// Limits of one lane.
 const LANE_BYTES: usize = 64 * 1024 * 1024;
 const LANE_WRITES: usize = 16 * 1024;
 
-/// An urgent batch is closed at this many bytes; one write always fits.
+/// Size at which an urgent batch is closed, in bytes. A batch always holds at least one write.
 const URGENT_BATCH_BYTES: usize = 4 * 1024 * 1024;
-/// A background batch is closed at these: it delays the urgent write that comes while it is
-/// written.
+/// Limits of a background batch. They are small because the batch delays any urgent write that
+/// arrives while it is being written.
 const BACKGROUND_BATCH_BYTES: usize = 1024 * 1024;
 const BACKGROUND_BATCH_CELLS: usize = 256;
-/// A longer backlog makes larger batches: at least one part in this many.
+/// A long backlog raises the cell limit of a batch to the backlog divided by this number.
 const BACKLOG_PARTS: usize = 4;
 
-/// A write, and whoever waits for it.
+/// A queued write and its completion handle.
 pub(super) struct Pending {
     pub(super) write: Arc<Write>,
-    /// Dropped without an answer when the replica dies.
-    pub(super) done: Done,
+    /// Dropped without a result if the replica stops.
+    pub(super) done: Completion,
 }
 
-/// Whom a write's end concerns.
-pub(super) enum Done {
-    /// A waiting future.
-    Tell(oneshot::Sender<Result<(), ReplicaError>>),
-    /// Something to be dropped at the end, well or not.
+/// The way in which the completion of a write is signalled.
+pub(super) enum Completion {
+    /// Sends the result to a waiting future.
+    Notify(oneshot::Sender<Result<(), ReplicaError>>),
+    /// Drops a guard when the write finishes, whether or not it succeeded.
     Drop(Box<dyn std::any::Any + Send>),
 }
 
-/// See the module.
+/// The two-lane write queue of a replica.
 #[derive(Default)]
 pub(super) struct Queue {
     lanes: Mutex<Lanes>,
-    news: Condvar,
+    wakeup: Condvar,
 }
 
 #[derive(Default)]
@@ -56,16 +58,16 @@ struct Lanes {
     urgent: Lane,
     background: Lane,
     end: Option<End>,
-    /// The thread sleeps until news come.
+    /// True while the commit thread waits on the condition variable.
     sleeps: bool,
 }
 
-/// How a queue ends.
+/// The shutdown mode of a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// What waits is written first.
+    /// Queued writes are written first.
     Closed,
-    /// What waits is forgotten.
+    /// Queued writes are discarded.
     Dead,
 }
 
@@ -77,7 +79,7 @@ struct Lane {
 }
 
 impl Queue {
-    /// Lets a write wait for the thread.
+    /// Queues a write for the commit thread.
     pub(super) fn push(&self, pending: Pending) -> Result<(), ReplicaError> {
         let mut lanes = self.lock();
         if lanes.end.is_some() {
@@ -95,7 +97,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Takes nothing more. The first end stays, but death overrules a close.
+    /// Stops accepting writes. [`End::Dead`] overrides an earlier [`End::Closed`], but not the
+    /// reverse.
     pub(super) fn end(&self, end: End) {
         let mut lanes = self.lock();
         if lanes.end != Some(End::Dead) {
@@ -111,7 +114,7 @@ impl Queue {
         self.lock().end == Some(End::Dead)
     }
 
-    /// Blocks until a write waits. False when none will come any more.
+    /// Blocks until a write is queued. Returns false if the queue is empty and has been shut down.
     pub(super) fn wait(&self) -> bool {
         let mut lanes = self.lock();
         loop {
@@ -122,11 +125,12 @@ impl Queue {
                 return false;
             }
             lanes.sleeps = true;
-            lanes = self.news.wait(lanes).unwrap_or_else(PoisonError::into_inner);
+            lanes = self.wakeup.wait(lanes).unwrap_or_else(PoisonError::into_inner);
         }
     }
 
-    /// Adds urgent writes to a batch that holds so many bytes; whether it has room for more.
+    /// Moves urgent writes into a batch whose current size is `batch_bytes`. Returns whether the
+    /// batch has capacity for more.
     pub(super) fn take_urgent(&self, batch: &mut Vec<Pending>, batch_bytes: &mut usize) -> bool {
         let lane = &mut self.lock().urgent;
         while *batch_bytes < URGENT_BATCH_BYTES {
@@ -137,7 +141,8 @@ impl Queue {
         false
     }
 
-    /// Blocks until an urgent write waits, or until then. False: none came.
+    /// Blocks until an urgent write is queued or the deadline passes. Returns false if none
+    /// arrived.
     pub(super) fn wait_urgent(&self, until: Instant) -> bool {
         let mut lanes = self.lock();
         loop {
@@ -149,12 +154,12 @@ impl Queue {
                 return false;
             }
             lanes.sleeps = true;
-            lanes = self.news.wait_timeout(lanes, left).unwrap_or_else(PoisonError::into_inner).0;
+            lanes = self.wakeup.wait_timeout(lanes, left).unwrap_or_else(PoisonError::into_inner).0;
         }
     }
 
-    /// Takes the next background writes. One that is synced ends the batch: it covers all before
-    /// it.
+    /// Moves the next background writes into a batch. A write that requires a sync ends the batch,
+    /// and its sync covers all earlier writes.
     pub(super) fn take_background(&self, batch: &mut Vec<Pending>) {
         let lane = &mut self.lock().background;
         let cells_max = BACKGROUND_BATCH_CELLS.max(lane.cells / BACKLOG_PARTS);
@@ -175,7 +180,7 @@ impl Queue {
         let sleeps = std::mem::take(&mut lanes.sleeps);
         drop(lanes);
         if sleeps {
-            self.news.notify_one();
+            self.wakeup.notify_one();
         }
     }
 
@@ -198,7 +203,8 @@ fn bytes(write: &Write) -> usize {
     write.cells.iter().map(|cell| cell.key.len() + cell.value.len()).sum()
 }
 
-/// Marks are synced behind the projections that they vouch for.
+/// Returns whether a write belongs in the urgent lane. Marks never do, because they must be synced
+/// after the projections that they cover.
 fn is_urgent(write: &Write) -> bool {
     write.sync != Sync::Memory
         && write
@@ -218,7 +224,7 @@ mod tests {
         let stamp = Position { epoch: Epoch(1), slot: Slot(u64::from(n)) };
         let cells = vec![Cell::new(table, vec![0, 1, n], stamp, &[])];
         let write = Arc::new(Write { zone: ZoneId(1), cells, sync });
-        Pending { write, done: Done::Drop(Box::new(())) }
+        Pending { write, done: Completion::Drop(Box::new(())) }
     }
 
     fn numbers(batch: &[Pending]) -> Vec<u8> {
@@ -247,11 +253,15 @@ mod tests {
         assert_eq!(numbers(&background), [1, 2], "the sync ends the batch");
         background.clear();
         queue.take_background(&mut background);
-        assert_eq!(numbers(&background), [3, 5], "a copy that nobody waits for");
+        assert_eq!(
+            numbers(&background),
+            [3, 5],
+            "an asynchronously replicated log row is not urgent"
+        );
     }
 
     #[test]
-    fn a_full_lane_refuses_and_the_other_does_not() {
+    fn a_full_lane_rejects_writes_without_affecting_the_other() {
         let queue = Queue::default();
         for _ in 0..LANE_WRITES {
             queue.push(pending(Table::Projection, Sync::Memory, 1)).unwrap();
@@ -262,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_queue_hands_out_what_waits_and_a_dead_one_forgets_it() {
+    fn a_closed_queue_drains_its_writes_and_a_dead_queue_discards_them() {
         let queue = Queue::default();
         queue.push(pending(Table::Log, DISK, 1)).unwrap();
         queue.end(End::Closed);

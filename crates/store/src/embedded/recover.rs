@@ -1,11 +1,12 @@
-//! Opening: every replica is assessed before any is touched; the whole ones are opened; a damaged
-//! one is healed from them if they must have everything that it may have acknowledged, and refused
-//! otherwise.
+//! Opens and recovers replicas. Every replica is assessed before any is modified, and the intact
+//! ones are opened. A damaged replica is repaired from them if they are guaranteed to have
+//! everything that it may have acknowledged. Otherwise opening fails.
 //!
-//! When must they? A `multi-region` record was acknowledged by a majority of the zone's *n*
-//! regions. If this replica was one of them, at least `majority - 1` of the other `n - 1` have it,
-//! so any `n - majority + 1` of those include one that does: of three regions, both others. A
-//! `region` record was acknowledged by this replica alone.
+//! A `multi-region` record was acknowledged by a majority of the zone's *n* regions. If this
+//! replica was one of them, at least `majority - 1` of the other `n - 1` have the record, so any
+//! `n - majority + 1` of those include one that has it. With three regions, both other replicas
+//! must be intact. A `region` record was acknowledged by this replica alone, so the others are
+//! never guaranteed to have it.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -16,7 +17,7 @@ use std::sync::Arc;
 
 use wire::{Durability, RegionId, ZoneId};
 
-use super::assess::{Assessment, Files, Loss, Touches, assess};
+use super::assess::{Assessment, Files, Loss, LossScope, assess};
 use super::commit::Commit;
 use super::engine::{Closed, Engine, Sizes};
 use super::highwater::{HighWaterFile, HighWaterMark};
@@ -31,37 +32,37 @@ pub(super) struct Opened {
     pub(super) closed: Closed,
     pub(super) highwater: HighWaterFile,
     pub(super) last: Commit,
-    /// It was closed in order, and nothing has happened to it since.
+    /// True if the replica was shut down cleanly and has not been damaged since.
     pub(super) clean: bool,
     pub(super) checked_bytes: u64,
     pub(super) findings: Vec<Finding>,
 }
 
-/// What opening needs to know of a region.
-pub(super) struct Site<'a> {
+/// The parameters for opening and recovering one region's replica.
+pub(super) struct Recovery<'a> {
     pub(super) region: RegionId,
     pub(super) name: &'a str,
     pub(super) files: Files,
-    /// The zones that it is in, each with all its regions.
+    /// The zones that contain this region, each with all of its regions.
     pub(super) zones: Vec<(ZoneId, Arc<[RegionId]>)>,
     pub(super) sizes: Sizes,
     pub(super) verify: bool,
     pub(super) accept_loss: bool,
 }
 
-/// What came of the first try.
-pub(super) enum Tried {
-    Whole(Opened),
+/// The result of the first attempt to open a replica.
+pub(super) enum OpenAttempt {
+    Intact(Opened),
     Lost(Assessment, Loss),
 }
 
-impl Site<'_> {
+impl Recovery<'_> {
     fn io(&self, what: &'static str) -> impl FnOnce(io::Error) -> OpenError {
         let name = self.name.to_owned();
         move |source| OpenError::Io { name, what, source }
     }
 
-    /// Reads; changes nothing.
+    /// Assesses the replica's files without modifying existing data.
     pub(super) fn assess(&self) -> Result<Assessment, OpenError> {
         let create = || {
             if !self.files.dir.try_exists()? {
@@ -72,55 +73,59 @@ impl Site<'_> {
             }
             Ok(())
         };
-        create().map_err(self.io("creating its folder"))?;
+        create().map_err(self.io("creating the directory"))?;
         let has_data =
             || Ok(self.files.store().try_exists()? || self.files.highwater().try_exists()?);
         let other = has_data().and_then(|has_data| format::check(&self.files.dir, has_data));
-        if let Some(found) = other.map_err(self.io("reading its format"))? {
+        if let Some(found) = other.map_err(self.io("reading the format version"))? {
             let (name, dir) = (self.name.to_owned(), self.files.dir.clone());
             return Err(OpenError::OtherFormat { name, dir, found, read: format::FORMAT });
         }
-        assess(&self.files, self.verify).map_err(self.io("reading its files"))
+        assess(&self.files, self.verify).map_err(self.io("reading the files"))
     }
 
-    /// Opens it if nothing is lost.
-    pub(super) fn open_whole(&self, mut assessment: Assessment) -> Result<Tried, OpenError> {
+    /// Opens the replica if it has lost no data.
+    pub(super) fn open_whole(&self, mut assessment: Assessment) -> Result<OpenAttempt, OpenError> {
         if let Some(loss) = assessment.loss.clone() {
-            return Ok(Tried::Lost(assessment, loss));
+            return Ok(OpenAttempt::Lost(assessment, loss));
         }
         for journal in assessment.journals.iter().filter(|journal| journal.broken.is_some()) {
-            // fjall refuses a tail that is torn in the wrong place; what is there was never
+            // fjall rejects some kinds of torn tail, so truncate it first. The data in it was never
             // acknowledged.
             let surely_void = journal
                 .commits
                 .last()
                 .is_some_and(|last| last.number >= assessment.high_water.synced);
-            self.cut(journal, !surely_void).map_err(self.io("cutting a torn journal"))?;
+            self.cut(journal, !surely_void).map_err(self.io("truncating a torn journal"))?;
         }
         if assessment.is_new {
-            // The side file first: a database without one has lost it.
+            // Create the high-water file first, so that a database without that file is known to
+            // have lost it.
             HighWaterFile::open(&self.files.highwater(), assessment.high_water.clone())
-                .map_err(self.io("writing its side file"))?;
+                .map_err(self.io("writing the high-water file"))?;
             self.create()?;
         }
         let (engine, closed) = match self.engine()? {
             Ok(opened) => opened,
             Err(what) => {
-                return Ok(Tried::Lost(assessment, Loss::of_everything(self.files.store(), what)));
+                return Ok(OpenAttempt::Lost(
+                    assessment,
+                    Loss::of_everything(self.files.store(), what),
+                ));
             }
         };
         let last = match engine.last_commit() {
             Ok(last) if last.number < assessment.high_water.synced => {
                 let what = format!(
-                    "it ends at commit {}, but {} was acknowledged",
+                    "the database ends at commit {}, but commit {} was acknowledged",
                     last.number, assessment.high_water.synced
                 );
                 let loss =
                     Loss { from: last.number + 1, ..Loss::of_everything(self.files.store(), what) };
-                return Ok(Tried::Lost(assessment, loss));
+                return Ok(OpenAttempt::Lost(assessment, loss));
             }
             Ok(last) => last,
-            Err(error) => return Ok(Tried::Lost(assessment, self.unreadable(&error))),
+            Err(error) => return Ok(OpenAttempt::Lost(assessment, self.unreadable(&error))),
         };
         let high_water = HighWaterMark {
             synced: last.number.max(assessment.high_water.synced),
@@ -128,12 +133,12 @@ impl Site<'_> {
         };
         let clean = assessment.is_new || high_water.clean;
         let highwater = HighWaterFile::open(&self.files.highwater(), high_water)
-            .map_err(self.io("writing its side file"))?;
+            .map_err(self.io("writing the high-water file"))?;
         if assessment.is_new {
             assessment.findings.push(Finding::Created);
         }
         let Assessment { checked_bytes, findings, .. } = assessment;
-        Ok(Tried::Whole(Opened {
+        Ok(OpenAttempt::Intact(Opened {
             engine: Arc::new(engine),
             closed,
             highwater,
@@ -152,17 +157,24 @@ impl Site<'_> {
         Loss::of_everything(self.files.store(), what)
     }
 
-    /// Makes the database.
+    /// Creates an empty database.
     fn create(&self) -> Result<(), OpenError> {
         Engine::create(&self.files.store(), self.sizes)
             .map_err(io::Error::other)
             .map_err(self.io("creating a new database"))
     }
 
-    /// fjall checks much by panicking.
+    /// Opens the engine. Panics are caught, because fjall reports many kinds of corruption by
+    /// panicking.
     fn engine(&self) -> Result<Result<(Engine, Closed), String>, OpenError> {
-        if !self.files.store().join("version").try_exists().map_err(self.io("opening it"))? {
-            return Ok(Err("its version file is gone".to_owned()));
+        if !self
+            .files
+            .store()
+            .join("version")
+            .try_exists()
+            .map_err(self.io("checking the version file"))?
+        {
+            return Ok(Err("the version file is missing".to_owned()));
         }
         let open = || Engine::open(&self.files.store(), self.sizes);
         match std::panic::catch_unwind(AssertUnwindSafe(open)) {
@@ -170,18 +182,18 @@ impl Site<'_> {
             Ok(Err(fjall::Error::Locked)) => {
                 Err(OpenError::InUse { name: self.name.to_owned(), file: self.files.store() })
             }
-            // The disk is full, or may not be written: what is on it is not lost for that.
+            // A full or read-only disk does not mean that its data is lost.
             Ok(Err(error)) => match engine::io_error(&error) {
                 Some(io) if !is_about_content(io) => {
-                    Err(self.io("opening its database")(io::Error::new(io.kind(), io.to_string())))
+                    Err(self.io("opening the database")(io::Error::new(io.kind(), io.to_string())))
                 }
-                Some(_) | None => Ok(Err(engine::words(&error))),
+                Some(_) | None => Ok(Err(engine::error_text(&error))),
             },
-            Err(_) => Ok(Err("the engine cannot read its files".to_owned())),
+            Err(_) => Ok(Err("the storage engine cannot read its files".to_owned())),
         }
     }
 
-    /// Why a loss cannot be made good from these, if it cannot.
+    /// Returns an error if the replicas in `whole` are not guaranteed to hold the lost data.
     pub(super) fn refusal(
         &self,
         high_water: &HighWaterMark,
@@ -201,12 +213,14 @@ impl Site<'_> {
             let why = match class {
                 Durability::Region => {
                     format!(
-                        "Records of the single-region shards of zone {} are acknowledged by this replica alone",
+                        "Records of the single-region shards of zone {} are acknowledged by \
+                         this replica alone",
                         zone.0
                     )
                 }
                 Durability::MultiRegion if others < needed => format!(
-                    "Of the other regions of zone {}, {others} are whole, and {needed} are needed to be sure of having all",
+                    "Among the other regions of zone {}, {others} are intact, but {needed} \
+                     are needed to guarantee a complete repair",
                     zone.0
                 ),
                 Durability::MultiRegion => continue,
@@ -222,7 +236,7 @@ impl Site<'_> {
         None
     }
 
-    /// Brings a damaged replica back from what can still be read in it and from the others.
+    /// Repairs a damaged replica from its own readable data and from the other replicas.
     pub(super) fn heal(
         &self,
         assessment: &Assessment,
@@ -233,28 +247,29 @@ impl Site<'_> {
         let zones: Vec<ZoneId> = self.zones.iter().map(|&(zone, _)| zone).collect();
         let touched = loss.touched(&high_water, &zones);
         for &key in &touched {
-            // Should this be cut short: who must help next time.
+            // Record the affected zones, so that an interrupted repair still requires the same
+            // replicas next time.
             high_water.last.entry(key).or_insert(high_water.synced);
         }
         let mut highwater = HighWaterFile::open(&self.files.highwater(), high_water)
-            .map_err(self.io("writing its side file"))?;
+            .map_err(self.io("writing the high-water file"))?;
         let mut saved = Vec::new();
         let only_journals = loss.from > 0;
         if only_journals {
             for journal in &assessment.journals {
                 saved.extend(
-                    self.salvage(journal).map_err(self.io("saving what a journal still holds"))?,
+                    self.salvage(journal).map_err(self.io("salvaging rows from a journal"))?,
                 );
             }
             for journal in assessment.journals.iter().filter(|journal| journal.broken.is_some()) {
-                self.cut(journal, true).map_err(self.io("cutting a damaged journal"))?;
+                self.cut(journal, true).map_err(self.io("truncating a damaged journal"))?;
             }
         }
         let sound = if only_journals { self.sound_engine()? } else { None };
         let (engine, closed) = match sound {
             Some(opened) => opened,
             None => {
-                self.set_aside().map_err(self.io("setting the damaged database aside"))?;
+                self.set_aside().map_err(self.io("moving the damaged database aside"))?;
                 self.create()?;
                 self.engine()?.map_err(|what| OpenError::Io {
                     name: self.name.to_owned(),
@@ -263,8 +278,10 @@ impl Site<'_> {
                 })?
             }
         };
-        let mut writer =
-            Direct { number: engine.last_commit().unwrap_or_default().number, engine: &engine };
+        let mut writer = DirectWriter {
+            number: engine.last_commit().unwrap_or_default().number,
+            engine: &engine,
+        };
         let failed = |error| OpenError::Io {
             name: self.name.to_owned(),
             what: "repairing",
@@ -286,7 +303,7 @@ impl Site<'_> {
                     high_water.last.insert(key, last.number);
                 }
             })
-            .map_err(self.io("writing its side file"))?;
+            .map_err(self.io("writing the high-water file"))?;
         let (file, what) = (loss.file.clone(), loss.what.clone());
         let finding = if self.accept_loss {
             Finding::LossAccepted { file, what }
@@ -305,14 +322,14 @@ impl Site<'_> {
         })
     }
 
-    /// The database, if it opens.
+    /// Returns the database if it opens and its last commit is readable.
     fn sound_engine(&self) -> Result<Option<(Engine, Closed)>, OpenError> {
         Ok(self.engine()?.ok().filter(|(engine, _)| engine.last_commit().is_ok()))
     }
 
     fn fetch(
         &self,
-        writer: &mut Direct<'_>,
+        writer: &mut DirectWriter<'_>,
         others: &[(RegionId, Arc<Engine>)],
     ) -> Result<u64, ReplicaError> {
         let mut fetched = 0;
@@ -340,7 +357,7 @@ impl Site<'_> {
         }
     }
 
-    /// Ends a journal where its last whole batch ends.
+    /// Truncates a journal after its last intact batch.
     fn cut(&self, journal: &journal::Journal, keep_the_rest: bool) -> io::Result<()> {
         if keep_the_rest {
             let bytes = std::fs::read(&journal.path)?;
@@ -371,25 +388,31 @@ impl Site<'_> {
     fn free_name(&self, name: &str) -> std::path::PathBuf {
         let folder = self.files.damaged();
         let path = |n: u32| folder.join(format!("{n}-{name}"));
-        (0..).map(path).find(|path| !path.exists()).expect("the numbers do not end")
+        (0..)
+            .map(path)
+            .find(|path| !path.exists())
+            .expect("an unbounded range contains a free name")
     }
 }
 
-/// Whether this tells of what stands in a file, and not of the disk.
+/// Returns whether the error indicates damaged file contents rather than a problem with the disk.
 fn is_about_content(error: &io::Error) -> bool {
     use io::ErrorKind::{AlreadyExists, InvalidData, InvalidInput, NotFound, Other, UnexpectedEof};
     let content = [AlreadyExists, InvalidData, InvalidInput, NotFound, Other, UnexpectedEof];
     content.contains(&error.kind())
 }
 
-/// A folder that nobody else may look into.
+/// Creates a directory that only its owner can access.
 fn private_folder(folder: &Path) -> io::Result<()> {
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 
-/// A new replica beside others that have data of its zones: it may not count for them before it has
-/// all of it.
-pub(super) fn is_late(site: &Site<'_>, all: &[(RegionId, &Assessment)]) -> Option<Loss> {
+/// Returns a loss for a new replica if other replicas already hold data of its zones. The new
+/// replica must not count towards a quorum until it has all of that data.
+pub(super) fn loss_of_new_replica(
+    site: &Recovery<'_>,
+    all: &[(RegionId, &Assessment)],
+) -> Option<Loss> {
     let mut these = BTreeSet::new();
     for (zone, regions) in &site.zones {
         let others = all.iter().filter(|(region, other)| {
@@ -403,20 +426,20 @@ pub(super) fn is_late(site: &Site<'_>, all: &[(RegionId, &Assessment)]) -> Optio
             }
         }
     }
-    let what = "there is no database here, but other regions of its zones have data";
+    let what = "the database is missing, but other regions of its zones have data";
     (!these.is_empty()).then(|| Loss {
-        touches: Touches::These(these),
+        scope: LossScope::These(these),
         ..Loss::of_everything(site.files.store(), what)
     })
 }
 
-/// Writes to a database that nobody else uses yet.
-struct Direct<'a> {
+/// Writes directly to a database that is not serving yet.
+struct DirectWriter<'a> {
     engine: &'a Engine,
     number: u64,
 }
 
-impl Direct<'_> {
+impl DirectWriter<'_> {
     fn write(&mut self, cells: &[Cell], to_disk: bool) -> Result<(), ReplicaError> {
         self.number += 1;
         let commit = Commit { number: self.number, synced_before: 0 };

@@ -1,9 +1,9 @@
-//! Removes trimmed rows of the log from the files of a replica.
+//! Deletes trimmed log rows from a replica's files.
 //!
-//! The mark comes first ([`Log::trim_log`](crate::Log::trim_log)) and hides the rows at once.
-//! Behind it, in the background, they are removed a few at a time, through the commit thread like
-//! every write. A crash in between leaves rows that nobody sees; the next start removes them. The
-//! engine frees their bytes when it merges its files.
+//! The trim mark is written first ([`Log::trim_log`](crate::Log::trim_log)) and hides the rows
+//! immediately. The rows are then deleted in small batches in the background, through the commit
+//! thread like any other write. A crash in between leaves hidden rows, which are deleted after the
+//! next startup. The engine reclaims their space during compaction.
 
 use std::sync::Arc;
 
@@ -12,34 +12,34 @@ use tokio::sync::oneshot;
 use wire::Slot;
 
 use super::engine::{Engine, damaged};
-use super::queue::Done;
-use super::site::{Shared, Site};
+use super::queue::Completion;
+use super::region_replica::{RegionReplica, Shared};
 use crate::cell::{Cell, ShardPrefix, Table, first_log_key, log_position, zone_of};
 use crate::quorum::{ReplicaError, Sync, Write};
 
-/// Rows of one write.
-const ROWS_AT_ONCE: usize = 256;
-/// Rows that a replica removes in one round. There is a round each second.
-const ROWS_A_ROUND: usize = 4 * 1024;
+/// Number of rows deleted per write.
+const ROWS_PER_WRITE: usize = 256;
+/// Maximum number of rows that a replica deletes per round. A round runs once per second.
+const ROWS_PER_ROUND: usize = 4 * 1024;
 
 impl Shared {
-    /// One round for every replica.
+    /// Runs one round of deletions on every replica.
     pub(super) fn remove_trimmed(&self) {
         for site in self.sites() {
             if let Err(error) = remove_trimmed(site) {
                 tracing::debug!(
                     region = site.region.0,
                     ?error,
-                    "trimmed log rows are removed later"
+                    "failed to delete trimmed log rows, retrying later"
                 );
             }
         }
     }
 }
 
-fn remove_trimmed(site: &Site) -> Result<(), ReplicaError> {
+fn remove_trimmed(site: &RegionReplica) -> Result<(), ReplicaError> {
     let engine = site.engine()?;
-    let mut room = ROWS_A_ROUND;
+    let mut room = ROWS_PER_ROUND;
     for (shard, from, before) in engine.trims.unremoved() {
         let keys = log_keys(&engine, &shard, from, before, room)?;
         // Several rows may share the last slot.
@@ -55,7 +55,7 @@ fn remove_trimmed(site: &Site) -> Result<(), ReplicaError> {
     Ok(())
 }
 
-/// The keys of rows of these slots, at most `limit`.
+/// Returns at most `limit` keys of the log rows in the slot range.
 fn log_keys(
     engine: &Engine,
     shard: &ShardPrefix,
@@ -68,14 +68,15 @@ fn log_keys(
     rows.map(|row| Ok(Bytes::copy_from_slice(&row.key().map_err(damaged)?))).collect()
 }
 
-/// Hands all in before it waits: on a busy replica each write has a queue before it.
-fn remove(site: &Site, keys: &[Bytes]) -> Result<(), ReplicaError> {
+/// Deletes these rows. Submits all writes before waiting for any, because each write has to queue
+/// on a busy replica.
+fn remove(site: &RegionReplica, keys: &[Bytes]) -> Result<(), ReplicaError> {
     let mut under_way = Vec::new();
-    for keys in keys.chunks(ROWS_AT_ONCE) {
+    for keys in keys.chunks(ROWS_PER_WRITE) {
         let Some(zone) = keys.first().and_then(|key| zone_of(key)) else { continue };
         let cells = keys.iter().map(|key| Cell::removal(Table::Log, key.clone())).collect();
         let (done, written) = oneshot::channel();
-        site.submit(Arc::new(Write { zone, cells, sync: Sync::Memory }), Done::Tell(done))?;
+        site.submit(Arc::new(Write { zone, cells, sync: Sync::Memory }), Completion::Notify(done))?;
         under_way.push(written);
     }
     for written in under_way {
@@ -110,11 +111,11 @@ mod tests {
         merge::write(engine, cells.iter(), Commit { number, synced_before: 0 }, false).unwrap();
     }
 
-    /// Removes as [`remove_trimmed`] does, `commits` times at most.
+    /// Deletes rows like [`remove_trimmed`], in at most `commits` commits.
     fn remove(engine: &Engine, commits: usize) {
         let prefix: ShardPrefix = shard_key(shard(1)).try_into().unwrap();
         for _ in 0..commits {
-            let keys = log_keys(engine, &prefix, Slot(0), Slot(700), ROWS_AT_ONCE).unwrap();
+            let keys = log_keys(engine, &prefix, Slot(0), Slot(700), ROWS_PER_WRITE).unwrap();
             let cells: Vec<_> =
                 keys.into_iter().map(|key| Cell::removal(Table::Log, key)).collect();
             write(engine, &cells);
@@ -122,27 +123,31 @@ mod tests {
     }
 
     #[test]
-    fn trimmed_rows_leave_the_files_also_when_a_stop_came_between() {
+    fn deletion_of_trimmed_rows_resumes_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let (engine, closed) = Engine::open(dir.path(), SIZES).unwrap();
         let rows: Vec<_> = (0..1_000).map(|slot| row(1, slot)).collect();
         write(&engine, &rows);
         write(&engine, &[row(2, 3)]);
         let stamp = Position { epoch: Epoch(0), slot: Slot(700) };
-        // The same batch brings a row that is gone by it.
+        // The same batch contains a row that the mark trims.
         let mark = Cell::new(Table::Mark, trimmed_key(shard(1)), stamp, &[]);
         write(&engine, &[row(1, 5), mark]);
         assert_eq!(engine.trims.unremoved().len(), 1);
         remove(&engine, 1);
-        assert_eq!(engine.table(Table::Log).len().unwrap(), 1_001 - ROWS_AT_ONCE);
+        assert_eq!(engine.table(Table::Log).len().unwrap(), 1_001 - ROWS_PER_WRITE);
         drop(engine);
         assert!(closed.wait_blocking(std::time::Duration::from_secs(10)));
 
         let (engine, _) = Engine::open(dir.path(), SIZES).unwrap();
-        assert_eq!(engine.trims.unremoved().len(), 1, "it goes on");
+        assert_eq!(engine.trims.unremoved().len(), 1, "deletion resumes");
         remove(&engine, 3);
         assert_eq!(engine.table(Table::Log).len().unwrap(), 301);
         write(&engine, &[row(1, 699)]);
-        assert_eq!(engine.table(Table::Log).len().unwrap(), 301, "a late one is not taken");
+        assert_eq!(
+            engine.table(Table::Log).len().unwrap(),
+            301,
+            "a late write of a trimmed row is ignored"
+        );
     }
 }

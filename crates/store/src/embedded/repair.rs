@@ -1,11 +1,10 @@
-//! Anti-entropy: a replica takes from the others what it missed.
+//! Anti-entropy repair: a replica copies the writes that it missed from the other replicas.
 //!
-//! Keys of a zone are one range of each table, so two replicas are compared by walking both ranges
-//! side by side; where the other has a cell that beats ours, it is taken. Nothing is removed, but
-//! neither are rows taken that one of the two knows to be trimmed. No zone is walked in which one
-//! of the two may not have data. The walk reads all of a zone's
-//! rows on both sides (some 100,000 in well under a second, when they are in memory); a store that
-//! outgrows that outgrows the machine.
+//! A zone's keys form one range of each table, so two replicas are compared by iterating over both
+//! ranges in step. A cell is copied if it wins against the local one. Nothing is deleted, but rows
+//! that either replica knows to be trimmed are not copied. Only zones that both replicas belong to
+//! are compared. The comparison reads all rows of the zone on both sides, which takes well under a
+//! second for 100,000 rows in memory. A store too large for that is also too large for one machine.
 
 use bytes::Bytes;
 use fjall::Slice;
@@ -15,16 +14,15 @@ use super::engine::Engine;
 use crate::cell::{self, Cell, Table, zone_range};
 use crate::quorum::ReplicaError;
 
-/// Cells taken over at once.
+/// Maximum number of cells copied per chunk.
 const CHUNK_CELLS: usize = 1024;
 const CHUNK_BYTES: usize = 1024 * 1024;
 
 type Rows<'a> =
     std::iter::Peekable<Box<dyn Iterator<Item = Result<(Bytes, Slice), ReplicaError>> + 'a>>;
 
-/// Finds everything of the zone that `theirs` has and that beats what `ours` has, and hands it to
-/// `take` in chunks. Returns how many cells that were. Rows of theirs that are damaged are left
-/// out.
+/// Finds the cells of the zone in `theirs` that are missing or older in `ours`, and passes them to
+/// `take` in chunks. Corrupt rows in `theirs` are skipped. Returns the number of cells found.
 pub(super) fn missing(
     ours: &Engine,
     theirs: &Engine,
@@ -65,7 +63,8 @@ fn walk<'a>(engine: &'a Engine, table: Table, from: &[u8], to: &[u8]) -> Rows<'a
     rows.peekable()
 }
 
-/// Whether our rows, walked up to `key`, lack it or have less.
+/// Advances the local rows to `key`, and returns whether that key is missing locally or has a
+/// losing value.
 fn is_missing(mine: &mut Rows<'_>, key: &[u8], value: &[u8]) -> Result<bool, ReplicaError> {
     while mine.next_if(|row| row.as_ref().is_ok_and(|(ours, _)| **ours < *key)).is_some() {}
     let ours = match mine.peek() {

@@ -1,68 +1,68 @@
-//! What an opening found, and why it may refuse.
+//! The report and the errors that opening the store produces.
 
 use std::fmt;
 use std::path::PathBuf;
 
 use wire::RegionId;
 
-/// What was found when the store was opened.
+/// The findings from opening the store.
 #[derive(Clone, Debug, Default)]
 pub struct OpenReport {
-    /// In the order of the options.
+    /// One report per region, in the order of the options.
     pub regions: Vec<RegionReport>,
 }
 
-/// What was found in one region's replica.
+/// The findings for one region's replica.
 #[derive(Clone, Debug)]
 pub struct RegionReport {
-    /// Which.
+    /// The region's id.
     pub region: RegionId,
-    /// Its name.
+    /// The region's name.
     pub name: String,
-    /// Bytes of its tables, all checked; 0 when checking was not asked for. Its journals are always
-    /// checked.
+    /// Number of bytes verified in table files, or 0 if verification is disabled. Journals are
+    /// always verified.
     pub checked_bytes: u64,
-    /// What was not as it should be, or worth knowing. Empty after an orderly close.
+    /// Problems and notable events. Empty after a clean shutdown.
     pub findings: Vec<Finding>,
 }
 
-/// Something worth knowing about a replica that was opened.
+/// A problem or notable event found while opening a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// It did not exist.
+    /// The replica did not exist and was created.
     Created,
-    /// The last write was cut short when the process or the machine stopped. It had not been
+    /// The last write was incomplete when the process or machine stopped. It had not been
     /// acknowledged.
     TornTail {
-        /// The journal.
+        /// Path of the journal.
         file: PathBuf,
-        /// How much of it is void, bytes.
+        /// Number of bytes discarded.
         bytes: u64,
     },
-    /// The file that says how far commits had come cannot be read. Damage at the very end of the
-    /// journal could not have been noticed.
+    /// The high-water file is unreadable, so damage at the very end of the journal cannot be
+    /// detected.
     HighWaterUnreadable {
-        /// That file.
+        /// Path of the high-water file.
         file: PathBuf,
     },
-    /// Acknowledged rows were destroyed here and have been fetched from the other regions.
+    /// The replica lost acknowledged rows, which have been restored from the other regions.
     Healed {
         /// The damaged file.
         file: PathBuf,
-        /// What was wrong with it.
+        /// Description of the damage.
         what: String,
-        /// Where the damaged bytes are kept.
+        /// The directory in which the damaged data is preserved.
         kept: PathBuf,
-        /// Rows that came from the other regions.
+        /// Number of rows fetched from the other regions.
         fetched: u64,
-        /// Rows that could be read behind the damage.
+        /// Number of rows recovered locally from after the damage.
         salvaged: u64,
     },
-    /// Acknowledged rows were destroyed here, and the operator has accepted that.
+    /// The replica lost acknowledged rows, and the operator has accepted the loss.
     LossAccepted {
         /// The damaged file.
         file: PathBuf,
-        /// What was wrong with it.
+        /// Description of the damage.
         what: String,
     },
 }
@@ -72,11 +72,7 @@ impl fmt::Display for Finding {
         match self {
             Self::Created => f.write_str("created"),
             Self::TornTail { file, bytes } => {
-                write!(
-                    f,
-                    "{}: {bytes} bytes of an unacknowledged write were cut off",
-                    file.display()
-                )
+                write!(f, "{}: truncated {bytes} bytes of an unacknowledged write", file.display())
             }
             Self::HighWaterUnreadable { file } => {
                 write!(
@@ -87,7 +83,8 @@ impl fmt::Display for Finding {
             }
             Self::Healed { file, what, kept, fetched, salvaged } => write!(
                 f,
-                "{}: {what}; healed: {fetched} rows from other regions, {salvaged} saved here (damaged bytes kept in {})",
+                "{}: {what}; healed: {fetched} rows fetched from other regions, {salvaged} \
+                 recovered locally (damaged data preserved in {})",
                 file.display(),
                 kept.display()
             ),
@@ -109,62 +106,63 @@ impl fmt::Display for OpenReport {
     }
 }
 
-/// Why the store was not opened. Nothing was changed, unless a repair says so.
+/// An error from opening the store. Nothing was changed, unless the error stems from a repair.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The options contradict themselves.
+    /// The options are inconsistent.
     #[error("store options: {0}")]
     Options(String),
-    /// Another process has it.
+    /// Another process has the database open.
     #[error("region {name}: {} is in use by another process", file.display())]
     InUse {
-        /// Whose replica.
+        /// The region's name.
         name: String,
-        /// Its database.
+        /// Path of the database.
         file: PathBuf,
     },
-    /// Acknowledged records are destroyed, and the other regions cannot make up for it.
+    /// Acknowledged records are lost, and the other regions are not guaranteed to have them.
     #[error(
-        "region {name}: {}: {what}. {why}. Cure: bring {} back from a copy; or accept the loss of what only this replica \
-         had: start with `--accept-loss {name}`, and all that can still be read is kept",
+        "region {name}: {}: {what}. {why}. Fix: restore {} from a backup, or start with \
+         `--accept-loss {name}` to keep all readable data and accept the loss of records \
+         that only this replica had",
         file.display(), dir.display()
     )]
     Destroyed {
-        /// Whose replica.
+        /// The region's name.
         name: String,
         /// The damaged file.
         file: PathBuf,
-        /// What is wrong with it.
+        /// Description of the damage.
         what: String,
-        /// Why the others cannot help.
+        /// Why the other regions cannot repair the damage.
         why: String,
-        /// The region's folder.
+        /// The region's directory.
         dir: PathBuf,
     },
-    /// A version of this program wrote the data that has another format.
+    /// The data was written by a version of Hearth with a different storage format.
     #[error(
-        "region {name}: {} has format {found}, and this program reads format {read}. Cure: open it \
-         with the version that wrote it; or move it away, to begin anew without its data",
+        "region {name}: {} has format {found}, but this version reads format {read}. Fix: \
+         open it with the version that wrote it, or move it away to start without its data",
         dir.display()
     )]
     OtherFormat {
-        /// Whose replica.
+        /// The region's name.
         name: String,
-        /// The region's folder.
+        /// The region's directory.
         dir: PathBuf,
-        /// The format of the folder.
+        /// The format of the directory.
         found: u32,
-        /// The only format that this program reads.
+        /// The only format that this version reads.
         read: u32,
     },
-    /// The operating system said no.
+    /// An I/O operation failed.
     #[error("region {name}: {what}: {source}")]
     Io {
-        /// Whose replica.
+        /// The region's name.
         name: String,
-        /// Doing what.
+        /// The operation that failed.
         what: &'static str,
-        /// Its words.
+        /// The underlying error.
         source: std::io::Error,
     },
 }

@@ -1,15 +1,14 @@
-//! Checks the files of fjall's tables before fjall opens them, and changes nothing.
+//! Verifies fjall's table files before fjall opens them, without modifying them.
 //!
-//! fjall knows the checksum of every file and does not look at it: a table list (`v<n>`) with a
-//! flipped bit opens as a database that has lost tables, and the files of the lost ones are removed
-//! as orphans. In each keyspace's folder:
+//! fjall records the checksum of every file but does not verify it. A table list (`v<n>`) with a
+//! flipped bit opens as a database with missing tables, whose files are then deleted as orphans.
+//! Each keyspace directory contains these files, with little-endian integers:
 //!
 //! ```text
-//! current      n u64, XXH3-128 of v<n>, 0                                          (integers
-//! little endian)
-//! v<n>         an sfa archive; its section "tables" is: levels u8, of each: runs u8, of each:
-//! tables u32,
-//!              of each: id u64, 0, XXH3-128 of the file tables/<id>, seqno u64
+//! current      n u64, XXH3-128 of v<n>, 0
+//! v<n>         an sfa archive; its section "tables" is:
+//!              levels u8; per level: runs u8; per run: tables u32;
+//!              per table: id u64, 0, XXH3-128 of the file tables/<id>, seqno u64
 //! tables/<id>  the rows
 //! ```
 
@@ -19,22 +18,22 @@ use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::Xxh3;
 
-/// What was found.
+/// The result of verifying the table files.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Checked {
-    /// All is as it was written: so many bytes.
-    Whole(u64),
-    /// This file is not.
+pub(super) enum TableCheck {
+    /// All files are intact. Contains the number of bytes verified.
+    Intact(u64),
+    /// A file is damaged. Contains its path and a description.
     Damaged(PathBuf, String),
 }
 
-/// Reads all tables of all keyspaces of the database.
-pub(super) fn check(database: &Path) -> io::Result<Checked> {
+/// Verifies all tables of all keyspaces in the database.
+pub(super) fn check(database: &Path) -> io::Result<TableCheck> {
     let mut bytes = 0;
     let keyspaces = database.join("keyspaces");
     let entries = match fs::read_dir(&keyspaces) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Ok(Checked::Damaged(keyspaces, "it is missing".to_owned()));
+            return Ok(TableCheck::Damaged(keyspaces, "the directory is missing".to_owned()));
         }
         entries => entries?,
     };
@@ -42,33 +41,30 @@ pub(super) fn check(database: &Path) -> io::Result<Checked> {
         let folder = entry?.path();
         if folder.is_dir() {
             match check_keyspace(&folder)? {
-                Checked::Whole(more) => bytes += more,
+                TableCheck::Intact(more) => bytes += more,
                 damaged => return Ok(damaged),
             }
         }
     }
-    Ok(Checked::Whole(bytes))
+    Ok(TableCheck::Intact(bytes))
 }
 
-fn check_keyspace(folder: &Path) -> io::Result<Checked> {
+fn check_keyspace(folder: &Path) -> io::Result<TableCheck> {
     let current = folder.join("current");
-    // Without it fjall removes the whole folder.
+    // Without this file, fjall deletes the whole directory.
     let Some((list, sum)) = read_current(folder, &current)? else {
-        return Ok(Checked::Damaged(
+        return Ok(TableCheck::Damaged(
             current,
-            "the file that names a table's present state is not readable".to_owned(),
+            "the pointer to the current table list is unreadable".to_owned(),
         ));
     };
     if checksum(&list)?.is_none_or(|(found, _)| found != sum) {
-        return Ok(Checked::Damaged(list, "a list of tables is not what was written".to_owned()));
+        return Ok(TableCheck::Damaged(list, "table list checksum mismatch".to_owned()));
     }
     let tables = match read_list(&list) {
         Ok(tables) => tables,
         Err(error) => {
-            return Ok(Checked::Damaged(
-                list,
-                format!("a list of tables is not readable: {error}"),
-            ));
+            return Ok(TableCheck::Damaged(list, format!("the table list is unreadable: {error}")));
         }
     };
     let mut bytes = 0;
@@ -77,12 +73,12 @@ fn check_keyspace(folder: &Path) -> io::Result<Checked> {
         match checksum(&path)? {
             Some((found, length)) if found == sum => bytes += length,
             Some(_) => {
-                return Ok(Checked::Damaged(path, "a table is not what was written".to_owned()));
+                return Ok(TableCheck::Damaged(path, "table checksum mismatch".to_owned()));
             }
-            None => return Ok(Checked::Damaged(path, "a table is missing".to_owned())),
+            None => return Ok(TableCheck::Damaged(path, "a table is missing".to_owned())),
         }
     }
-    Ok(Checked::Whole(bytes))
+    Ok(TableCheck::Intact(bytes))
 }
 
 fn read_current(folder: &Path, current: &Path) -> io::Result<Option<(PathBuf, u128)>> {
@@ -100,7 +96,7 @@ fn read_current(folder: &Path, current: &Path) -> io::Result<Option<(PathBuf, u1
     Ok(parsed)
 }
 
-/// The ids and checksums of all tables.
+/// Reads the ids and checksums of all tables.
 fn read_list(path: &Path) -> io::Result<Vec<(u64, u128)>> {
     let archive = sfa::Reader::new(path).map_err(|error| io::Error::other(format!("{error:?}")))?;
     let section = archive
@@ -133,7 +129,7 @@ fn read<const N: usize>(reader: &mut impl Read) -> io::Result<[u8; N]> {
     Ok(bytes)
 }
 
-/// Of a whole file, with its length; none when there is no such file.
+/// Returns the checksum and length of a file, or `None` if the file does not exist.
 fn checksum(path: &Path) -> io::Result<Option<(u128, u64)>> {
     let mut file = match File::open(path) {
         Ok(file) => file,

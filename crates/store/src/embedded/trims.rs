@@ -1,27 +1,29 @@
-//! What one replica knows of trimmed logs, and how far it has removed their rows ([`removal`]).
+//! Tracks the trim points of a replica's logs, and how far the trimmed rows have been deleted
+//! ([`removal`]).
 //!
 //! [`removal`]: super::removal
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
 use fjall::Keyspace;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use wire::Slot;
 
 use crate::cell::{Cell, ShardPrefix, Table, trimmed_shard};
 use crate::trimmed::Trimmed;
 
-/// See the module.
+/// The trim points and the deletion progress of one replica.
 #[derive(Default)]
 pub(super) struct Trims {
     known: RwLock<Trimmed>,
-    /// No row before it is left. Not kept: a start looks from the beginning.
+    /// For each shard, the slot before which all rows have been deleted. Not persisted, so deletion
+    /// starts from the beginning after a restart.
     removed: Mutex<BTreeMap<ShardPrefix, Slot>>,
 }
 
 impl Trims {
-    /// From the marks.
+    /// Loads the trim points from the mark table.
     pub(super) fn read(marks: &Keyspace) -> fjall::Result<Self> {
         let mut known = Trimmed::default();
         for row in marks.iter() {
@@ -35,10 +37,10 @@ impl Trims {
     }
 
     pub(super) fn known(&self) -> RwLockReadGuard<'_, Trimmed> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner)
+        self.known.read()
     }
 
-    /// What may be written of these cells.
+    /// Filters out the cells that would write trimmed log rows.
     pub(super) fn without_trimmed<'a>(
         &self,
         cells: impl Iterator<Item = &'a Cell>,
@@ -49,16 +51,16 @@ impl Trims {
         cells.filter(may_be_written).collect()
     }
 
-    /// These cells are written.
+    /// Updates the trim points from cells that have been written.
     pub(super) fn learn(&self, cells: &[&Cell]) {
         for cell in cells.iter().filter(|cell| trimmed_shard(cell.table, &cell.key).is_some()) {
-            self.known.write().unwrap_or_else(PoisonError::into_inner).learn(cell);
+            self.known.write().learn(cell);
         }
     }
 
-    /// Logs of which trimmed rows may be left, each with the slots of these.
+    /// Returns the logs that may still hold trimmed rows, each with the slot range of those rows.
     pub(super) fn unremoved(&self) -> Vec<(ShardPrefix, Slot, Slot)> {
-        let removed = self.removed.lock().unwrap_or_else(PoisonError::into_inner);
+        let removed = self.removed.lock();
         let from = |shard| removed.get(shard).copied().unwrap_or_default();
         let known = self.known();
         let all = known.iter().map(|(shard, before)| (*shard, from(shard), before));
@@ -66,6 +68,6 @@ impl Trims {
     }
 
     pub(super) fn removed(&self, shard: ShardPrefix, before: Slot) {
-        self.removed.lock().unwrap_or_else(PoisonError::into_inner).insert(shard, before);
+        self.removed.lock().insert(shard, before);
     }
 }

@@ -1,35 +1,37 @@
-//! Rows that are written once in a term: messages, changes and dedupe rows.
+//! Multi-version storage for rows that are written once per term: messages, changes and dedupe
+//! rows.
 //!
-//! Such a row is inserted without a look at what is there. Its stamp ends its key in the engine, so
-//! every version has a place of its own and none can overwrite another, in whatever order they
-//! arrive: the owner's, a zombie's late one, one of a forked epoch that a repair brings. Readers
-//! take the version with the highest stamp, which is the last in key order.
+//! Such a row is inserted without reading the existing value. Its stamp is appended to its engine
+//! key, so versions cannot overwrite each other in any arrival order. A version may come from the
+//! owner, arrive late from a replaced owner, or be copied from a forked epoch by a repair. Readers
+//! use the version with the highest stamp, which is the last in key order.
 //!
 //! ```text
-//! key in the engine := key of the cell, epoch 8, slot 8
+//! engine key := cell key, epoch 8, slot 8
 //! ```
 //!
-//! The key of one cell may start another's. Their versions still do not mix: the byte behind the
-//! shorter key is the first of an epoch, which is zero, and no key goes on with a zero byte.
+//! One cell's key may be a prefix of another's. Their versions still do not interleave: the byte
+//! after the shorter key is the first byte of an epoch, which is zero, and no key continues with a
+//! zero byte.
 //!
-//! Trap: a version that is beaten stays in the files. Whatever erases a message must remove its
-//! earlier versions here.
+//! Note that superseded versions remain in the files. Code that erases a message must also delete
+//! its earlier versions.
 
 use bytes::Bytes;
 
 use crate::cell::{Cell, STAMP_BYTES, Table, stamp_bytes};
 use crate::rows::Kind;
 
-/// Place of the kind in a projection's key, behind the zone.
+/// Offset of the kind byte in a projection key. It follows the zone.
 const KIND_AT: usize = 2;
 
-/// Whether all versions of this cell are kept.
+/// Returns whether all versions of this cell are kept.
 pub(super) fn are_kept(table: Table, key: &[u8]) -> bool {
     const KINDS: [u8; 3] = [Kind::Message as u8, Kind::Change as u8, Kind::Dedupe as u8];
     table == Table::Projection && key.get(KIND_AT).is_some_and(|kind| KINDS.contains(kind))
 }
 
-/// The key of a cell in the engine.
+/// Returns the engine key of a cell.
 pub(super) fn engine_key(cell: &Cell) -> Bytes {
     match stamp_bytes(&cell.value) {
         Some(stamp) if are_kept(cell.table, &cell.key) => [&cell.key, stamp].concat().into(),
@@ -37,7 +39,7 @@ pub(super) fn engine_key(cell: &Cell) -> Bytes {
     }
 }
 
-/// The key of the cell that has this key in the engine.
+/// Returns the cell key for an engine key.
 pub(super) fn cell_key(table: Table, engine_key: &[u8]) -> &[u8] {
     match engine_key.len().checked_sub(STAMP_BYTES) {
         Some(end) if are_kept(table, engine_key) => &engine_key[..end],
@@ -45,7 +47,8 @@ pub(super) fn cell_key(table: Table, engine_key: &[u8]) -> &[u8] {
     }
 }
 
-/// The bounds, both inclusive, of all versions of a cell. Other cells' may lie between them.
+/// Returns the inclusive key bounds of all versions of a cell. Versions of other cells may lie
+/// within them.
 pub(super) fn bounds(key: &[u8]) -> [Vec<u8>; 2] {
     [[key, &[0; STAMP_BYTES]].concat(), [key, &[0xff; STAMP_BYTES]].concat()]
 }
@@ -81,11 +84,12 @@ mod tests {
     }
 
     #[test]
-    fn in_whatever_order_versions_arrive_the_highest_stamp_is_read() {
+    fn the_highest_stamp_is_read_regardless_of_arrival_order() {
         for kind in [Kind::Message, Kind::Change, Kind::Dedupe, Kind::Head] {
             let dir = tempfile::tempdir().unwrap();
             let (engine, _) = Engine::open(dir.path(), SIZES).unwrap();
-            // A newer edit, then a zombie's late projection, in one batch and in two.
+            // A newer edit, then a late projection from a replaced owner: first in the same batch,
+            // then in a separate one.
             write(&engine, &[row(kind, b"a", (5, 1), "edited"), row(kind, b"a", (4, 9), "late")]);
             write(&engine, &[row(kind, b"a", (4, 8), "later")]);
             write(&engine, &[row(kind, b"b", (4, 7), "other")]);
@@ -100,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repair_takes_the_newest_version_and_no_row_of_an_older_fork() {
+    fn repair_copies_the_newest_version_and_no_row_of_an_older_fork() {
         let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (ours, _) = Engine::open(ours.path(), SIZES).unwrap();
         let (theirs, _) = Engine::open(theirs.path(), SIZES).unwrap();
@@ -125,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_starts_another_key_is_told_from_it() {
+    fn a_key_is_distinguished_from_keys_that_it_is_a_prefix_of() {
         let dir = tempfile::tempdir().unwrap();
         let (engine, _) = Engine::open(dir.path(), SIZES).unwrap();
         write(&engine, &[row(Kind::Dedupe, b"m12", (9, 9), "long")]);

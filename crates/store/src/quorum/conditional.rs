@@ -1,22 +1,23 @@
-//! Conditional writes, one at a time for each row.
+//! Conditional writes, serialized per row.
 //!
-//! There is one process, so a lock orders the conditional writes of a row; the replicas make them
-//! durable. An operation holds the lock while it reads the row from a majority of the zone,
-//! decides, and writes the new row to a majority. The stamp of a row is its version, (boot, count):
-//! `boot` grows with every start of the process, `count` with every attempt, so an attempt whose
-//! outcome is unknown never ties with the next one.
+//! All replicas are in one process, so a lock orders the conditional writes of a row, and the
+//! replicas only make them durable. An operation holds the lock while it reads the row from a
+//! majority of the zone, evaluates the condition, and writes the new row to a majority. A row's
+//! stamp is its version, (boot, count). `boot` increases with every process start and `count` with
+//! every attempt, so an attempt with an unknown outcome never ties with the next one.
 //!
-//! **An attempt in doubt is settled before the row is used again.** It may stand on a minority. The
-//! next operation writes the row it read to a majority, under a higher version: the attempt then is
-//! that row, or is beaten for ever. Otherwise a claimant could read "not mine", give up, and own
-//! the shard an hour later.
+//! **An in-doubt attempt is resolved before the row is used again.** Such an attempt may have
+//! reached only a minority. The next operation writes the row that it read back to a majority with
+//! a higher version, so the attempt is either committed or permanently superseded. Otherwise a
+//! claimant could read that its claim failed, give up, and turn out to own the shard an hour later.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use conversation::shard::{Cas, CoreLease, Lease};
 use futures_util::future::try_join_all;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
@@ -26,10 +27,11 @@ use crate::cell::{
 };
 use crate::contract::{CoreKey, StoreError};
 
-/// Listed cores of a region: far more than there are, and few enough for one read.
+/// Maximum number of cores listed per region. Far more than exist in practice, but few enough for
+/// one read.
 const CORES_MAX: usize = 4_096;
 
-/// Names a row that is written conditionally.
+/// Identifies a conditionally written row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum RowKey {
     Shard(ShardId),
@@ -46,7 +48,7 @@ impl RowKey {
         }
     }
 
-    /// The region that the row is about.
+    /// Returns the region that the row refers to.
     fn region(self) -> RegionId {
         match self {
             Self::Shard(shard) => shard.home,
@@ -72,9 +74,9 @@ impl RowKey {
     }
 }
 
-/// The content of such a row.
+/// The content of a conditionally written row.
 pub(super) trait ConditionalRow: Serialize + Sized + Send {
-    /// None when this version cannot read it.
+    /// Decodes the row. Returns `None` if this version cannot read it.
     fn decode(bytes: &[u8]) -> Option<Self>;
 }
 
@@ -84,7 +86,7 @@ impl ConditionalRow for Lease {
     }
 }
 
-/// Whether a region is failed over; no row: no.
+/// Whether a region is failed over. A missing row means that it is not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FailedOver(pub(super) bool);
 
@@ -100,31 +102,30 @@ impl ConditionalRow for CoreLease {
     }
 }
 
-/// The locks of all rows. All regions of a process share them.
+/// The per-row locks, shared by all regions in the process.
 #[derive(Debug)]
 pub(crate) struct ConditionalWrites {
     boot: u64,
-    turns: Mutex<HashMap<RowKey, Arc<tokio::sync::Mutex<Turn>>>>,
+    row_states: Mutex<HashMap<RowKey, Arc<tokio::sync::Mutex<RowState>>>>,
 }
 
 #[derive(Debug, Default)]
-struct Turn {
-    /// Attempts so far in this process.
+struct RowState {
+    /// Number of write attempts in this process.
     count: u64,
-    /// No majority confirmed the last attempt, and no operation has settled it since.
+    /// True if no majority confirmed the last attempt and no operation has resolved it since.
     in_doubt: bool,
 }
 
 impl ConditionalWrites {
-    /// `boot` is higher than in any process before.
+    /// Creates the lock table. `boot` must be higher than in any earlier process.
     pub(crate) fn new(boot: u64) -> Self {
-        Self { boot, turns: Mutex::default() }
+        Self { boot, row_states: Mutex::default() }
     }
 
-    fn turn(&self, key: RowKey) -> Arc<tokio::sync::Mutex<Turn>> {
-        // A panic while the map was held leaves at worst a row without its entry.
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
-        turns.entry(key).or_default().clone()
+    fn row_state(&self, key: RowKey) -> Arc<tokio::sync::Mutex<RowState>> {
+        let mut row_states = self.row_states.lock();
+        row_states.entry(key).or_default().clone()
     }
 }
 
@@ -134,13 +135,13 @@ impl<R: Replicas> Coordinator<R> {
         key: RowKey,
     ) -> Result<Option<T>, StoreError> {
         let quorum = self.zone_majority(key.zone(), key.region())?;
-        let turn = self.conditional.turn(key);
-        let mut turn = turn.lock().await;
-        let found = self.settled(&quorum, key, &mut turn).await?;
+        let row_state = self.conditional.row_state(key);
+        let mut row_state = row_state.lock().await;
+        let found = self.settled(&quorum, key, &mut row_state).await?;
         self.decoded(key, found)
     }
 
-    /// Writes the lease that `change` returns; none: refused.
+    /// Writes the lease that `change` returns. If it returns `None`, the write is rejected.
     pub(crate) async fn write_if(
         &self,
         shard: ShardId,
@@ -152,28 +153,28 @@ impl<R: Replicas> Coordinator<R> {
         .await
     }
 
-    /// As [`Coordinator::write_if`], for any row, which may not be there.
+    /// Like [`Coordinator::write_if`], for any kind of row. The row may not exist yet.
     pub(super) async fn write_row_if<T: ConditionalRow>(
         &self,
         key: RowKey,
         change: impl Fn(Option<T>) -> Option<T> + Send + std::marker::Sync,
     ) -> Result<Cas, StoreError> {
         let quorum = self.zone_majority(key.zone(), key.region())?;
-        let turn = self.conditional.turn(key);
-        let mut turn = turn.lock().await;
-        let found = self.settled(&quorum, key, &mut turn).await?;
+        let row_state = self.conditional.row_state(key);
+        let mut row_state = row_state.lock().await;
+        let found = self.settled(&quorum, key, &mut row_state).await?;
         match change(self.decoded(key, found)?) {
             None => Ok(Cas::Refused),
             Some(next) => {
                 let bytes =
                     postcard::to_stdvec(&next).expect("plain data in memory always serializes");
-                self.attempt(&quorum, key, &mut turn, &bytes).await.map(|()| Cas::Applied)
+                self.attempt(&quorum, key, &mut row_state, &bytes).await.map(|()| Cas::Applied)
             }
         }
     }
 
-    /// All core leases of a region, without incarnations of earlier processes: they ended with
-    /// them.
+    /// Returns all core leases of a region, except those from earlier processes, whose cores exited
+    /// with them.
     pub(super) async fn serial_cores(
         &self,
         zone: ZoneId,
@@ -201,29 +202,34 @@ impl<R: Replicas> Coordinator<R> {
     ) -> Result<Option<T>, StoreError> {
         let unreadable = || StoreError::Corrupt {
             region: self.region,
-            what: format!("the conditional row of {} is none", key.name()),
+            what: format!("the conditional row of {} cannot be decoded", key.name()),
         };
         found.map(|bytes| T::decode(&bytes).ok_or_else(unreadable)).transpose()
     }
 
-    /// The row, after any attempt in doubt is settled.
+    /// Reads the row after resolving any in-doubt attempt.
     async fn settled(
         &self,
         quorum: &Quorum,
         key: RowKey,
-        turn: &mut Turn,
+        row_state: &mut RowState,
     ) -> Result<Option<Bytes>, StoreError> {
         let found = self.read_cell(quorum, Table::Lease, &key.bytes()).await?;
-        let fresh = turn.count == 0;
+        let fresh = row_state.count == 0;
         if let Some(found) = &found
             && found.stamp.epoch.0 == self.conditional.boot
         {
-            turn.count = turn.count.max(found.stamp.slot.0);
+            row_state.count = row_state.count.max(found.stamp.slot.0);
         }
-        // Nobody knows what the processes before this one left in doubt.
-        if turn.in_doubt || (fresh && found.is_some()) {
-            self.attempt(quorum, key, turn, found.as_ref().map_or(NO_ROW, |found| &found.bytes))
-                .await?;
+        // An earlier process may also have left an attempt in doubt.
+        if row_state.in_doubt || (fresh && found.is_some()) {
+            self.attempt(
+                quorum,
+                key,
+                row_state,
+                found.as_ref().map_or(NO_ROW, |found| &found.bytes),
+            )
+            .await?;
         }
         Ok(found.map(|found| found.bytes).filter(|bytes| bytes != NO_ROW))
     }
@@ -232,21 +238,21 @@ impl<R: Replicas> Coordinator<R> {
         &self,
         quorum: &Quorum,
         key: RowKey,
-        turn: &mut Turn,
+        row_state: &mut RowState,
         bytes: &[u8],
     ) -> Result<(), StoreError> {
-        turn.count += 1;
-        let doubtful_before = std::mem::replace(&mut turn.in_doubt, true);
-        let stamp = Position { epoch: Epoch(self.conditional.boot), slot: Slot(turn.count) };
+        row_state.count += 1;
+        let doubtful_before = std::mem::replace(&mut row_state.in_doubt, true);
+        let stamp = Position { epoch: Epoch(self.conditional.boot), slot: Slot(row_state.count) };
         let cell = Cell::new(Table::Lease, key.bytes(), stamp, bytes);
-        // Whatever the class: the row is what a majority of the zone says.
+        // Conditional rows are always decided by a majority of the zone, regardless of durability.
         let write = Write {
             zone: key.zone(),
             cells: vec![cell],
             sync: Sync::Disk(Durability::MultiRegion),
         };
         let result = self.write(quorum, write).await;
-        turn.in_doubt = match &result {
+        row_state.in_doubt = match &result {
             Ok(()) => false,
             Err(error) => doubtful_before || error.may_have_written(),
         };
@@ -254,7 +260,7 @@ impl<R: Replicas> Coordinator<R> {
     }
 }
 
-/// Beats an attempt in doubt that would have made the first row.
+/// Marks a row as absent. It supersedes an in-doubt attempt that would have created the row.
 const NO_ROW: &[u8] = &[];
 
 #[cfg(test)]
@@ -265,7 +271,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_from_before_there_were_timed_ones_is_understood() {
+    fn a_lease_written_before_timed_leases_existed_is_decoded() {
         let owner: NodeId = "r3/core/a".parse().unwrap();
         let starts = Starts::from_iter([(Epoch(1), Slot(0)), (Epoch(2), Slot(9))]);
         let old = (Epoch(2), Some(owner.clone()), Nonce(5), true, &starts, FenceMode::Read);

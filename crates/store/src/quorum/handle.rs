@@ -1,4 +1,4 @@
-//! The contract, in terms of cells.
+//! Implements the store contract in terms of cells.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -129,10 +129,10 @@ impl<R: Replicas> Leases for Coordinator<R> {
         failed_over: bool,
     ) -> Result<Cas, StoreError> {
         let key = RowKey::FailedOver(zone, region);
-        let news = |row: Option<FailedOver>| {
+        let updated_row = |row: Option<FailedOver>| {
             (row.unwrap_or_default().0 != failed_over).then_some(FailedOver(failed_over))
         };
-        self.write_row_if(key, news).await
+        self.write_row_if(key, updated_row).await
     }
 }
 
@@ -199,7 +199,7 @@ impl<R: Replicas> Log for Coordinator<R> {
             .map(|(key, stored)| {
                 let at = log_position(&key).ok_or_else(|| StoreError::Corrupt {
                     region: self.region,
-                    what: format!("a log row of {shard} under a key that is none"),
+                    what: format!("a log row of {shard} has a malformed key"),
                 })?;
                 Ok(LogRow { at, frame: stored.bytes })
             })
@@ -207,7 +207,7 @@ impl<R: Replicas> Log for Coordinator<R> {
     }
 
     async fn trim_log(&self, shard: ShardId, before: Slot) -> Result<(), StoreError> {
-        // Slots alone rank it: it is the same for all epochs.
+        // The trim point applies to all epochs, so only the slot orders it.
         let stamp = Position { epoch: Epoch(0), slot: before };
         let cell = Cell::new(Table::Mark, trimmed_key(shard), stamp, &[]);
         self.put(shard, vec![cell], Sync::Disk(shard.durability)).await
@@ -248,7 +248,7 @@ impl<R: Replicas> Marks for Coordinator<R> {
         region: RegionId,
         as_of_ms: u64,
     ) -> Result<(), StoreError> {
-        // The stamp ranks by time, so the latest write wins.
+        // The stamp is the time, so the latest time wins.
         let stamp = Position { epoch: Epoch(0), slot: Slot(as_of_ms) };
         let cell =
             Cell::new(Table::Mark, fresh_as_of_key(shard, region), stamp, &as_of_ms.to_be_bytes());
@@ -268,7 +268,7 @@ impl<R: Replicas> Marks for Coordinator<R> {
         let as_of_ms = stored.bytes.first_chunk().map(|bytes| u64::from_be_bytes(*bytes));
         as_of_ms.map(Some).ok_or_else(|| StoreError::Corrupt {
             region: self.region,
-            what: format!("the time up to which {shard} is followed is none"),
+            what: format!("the freshness time of {shard} is malformed"),
         })
     }
 }

@@ -1,7 +1,8 @@
-//! Projection rows as cells.
+//! Stores projection rows as cells.
 //!
-//! A key is zone 2, kind 1, conversation 23, for the sends of a user the length of their id 1 and
-//! the id, then the clustering key. A bucket adds nothing to the order, so it is left out.
+//! A key consists of the zone (2 bytes), the kind (1), the conversation (23), for sender partitions
+//! the length of the user id (1) and the id, and finally the clustering key. The bucket does not
+//! affect the order, so it is omitted.
 
 use std::ops::RangeInclusive;
 
@@ -16,16 +17,17 @@ use crate::cell::{Cell, Table, after_prefix};
 use crate::contract::StoreError;
 use crate::rows::{ROWS_MAX, Rows};
 
-/// Rows of one write at most: a replica does not divide a write, and a log row may wait for it.
+/// Maximum number of rows per write. A replica does not split a write, and a log row may have to
+/// wait for it.
 const WRITE_ROWS_MAX: usize = 128;
 
-/// The start of all keys of a kind.
+/// Returns the key prefix of all rows of a kind in a zone.
 fn kind_prefix(zone: ZoneId, kind: Kind) -> [u8; 3] {
     let [high, low] = zone.0.to_be_bytes();
     [high, low, kind.code()]
 }
 
-/// The start of the keys of a kind in a partition.
+/// Returns the key prefix of the rows of a kind in a partition.
 fn prefix(kind: Kind, partition: &Partition) -> Vec<u8> {
     let conversation = partition.conversation();
     let mut key = Vec::with_capacity(40);
@@ -49,7 +51,7 @@ fn key(kind: Kind, partition: &Partition, rest: &ClusteringKey) -> Vec<u8> {
 }
 
 impl<R: Replicas> Coordinator<R> {
-    /// All rows of a kind of a conversation.
+    /// Reads all rows of one kind for a conversation.
     async fn all(&self, id: ConversationId, kind: Kind) -> Result<Vec<Bytes>, StoreError> {
         let quorum = self.quorum(id.shard)?;
         let mut from = prefix(kind, &Partition::Conversation(id));
@@ -130,7 +132,7 @@ impl<R: Replicas> Rows for Coordinator<R> {
             key.last_chunk().map(|bytes| u64::from_be_bytes(*bytes)).ok_or_else(|| {
                 StoreError::Corrupt {
                     region: self.region,
-                    what: format!("a {kind:?} row under a key that is none"),
+                    what: format!("a {kind:?} row has a malformed key"),
                 }
             })
         };
@@ -183,7 +185,7 @@ impl<R: Replicas> Rows for Coordinator<R> {
             let bytes = key.get(all.len()..key.len().saturating_sub(1)).unwrap_or_default();
             ConversationId::from_bytes(bytes).map_err(|error| StoreError::Corrupt {
                 region: self.region,
-                what: format!("a head under a key that is none: {error}"),
+                what: format!("a head row has a malformed key: {error}"),
             })
         };
         found.iter().map(|(key, _)| id(key)).collect()

@@ -1,4 +1,4 @@
-//! Lease rows from before there were timed leases.
+//! Decodes lease rows in the format that was used before timed leases existed.
 
 use conversation::shard::{Acting, FenceMode, Lease, Nonce, Starts};
 use serde::Deserialize;
@@ -14,11 +14,11 @@ struct Untimed {
     fence_mode: FenceMode,
 }
 
-/// None: the bytes are no such row.
+/// Returns `None` if the bytes are not a row in the old format.
 pub(super) fn read(bytes: &[u8]) -> Option<Lease> {
     let row: Untimed = postcard::from_bytes(bytes).ok()?;
     let Untimed { epoch, owner, nonce, sealed, starts, fence_mode } = row;
-    // Nobody could leave a region behind then, so whoever claimed last is where all of them were.
+    // Region failover did not exist then, so all terms ran in the region of the last claimant.
     let region = starts.last().and(owner.as_ref()).map(|owner| owner.region);
     let acting = region.map(|region| Acting { region, fence_mode });
     Some(Lease { epoch, owner, nonce, sealed, starts, fence_mode, acting, ..Lease::default() })

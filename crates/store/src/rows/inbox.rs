@@ -1,4 +1,4 @@
-//! What an inbox shows of a conversation beside its numbers.
+//! Builds a conversation's inbox preview: last message, mention count and counterpart.
 
 use bytes::Bytes;
 use conversation::projection::{ClusteringKey, Kind, MemberRow, MentionRow, MessageRow, Partition};
@@ -9,14 +9,14 @@ use wire::command::{InboxPreview, LastMessage};
 use wire::limits::{MENTIONS_COUNTED, PREVIEW_CHARS};
 use wire::{ConversationId, ConversationKind, UserId};
 
-use super::{READS_AT_ONCE, Rows, load, one, read};
+use super::{CONCURRENT_READS_MAX, Rows, load, one, read};
 use crate::contract::{StoreError, Unread};
 
-/// Buckets in which mentions are looked for, from the newest message back: a user who is thousands
-/// of messages behind is told of the last ones.
+/// Number of buckets searched for mentions, starting at the newest message. For a user who is
+/// thousands of messages behind, only the latest mentions are counted.
 const BUCKETS_MAX: usize = 4;
 
-pub(super) async fn glimpse(
+pub(super) async fn inbox_preview(
     rows: &impl Rows,
     user: &UserId,
     unread: Unread,
@@ -30,7 +30,7 @@ pub(super) async fn glimpse(
         one::<MemberRow>(rows, Partition::Conversation(id), key),
     )
     .await?;
-    // The user's own stream may not have heard yet that they are out.
+    // The user's own stream may not reflect yet that the user has left.
     if member.is_some_and(|row| row.gone) {
         return Ok(InboxPreview::default());
     }
@@ -58,7 +58,7 @@ async fn message(
     one::<MessageRow>(rows, Partition::bucket(id, seq), ClusteringKey::Number(seq)).await
 }
 
-/// The other member of a direct conversation.
+/// Returns the other member of a direct conversation.
 async fn other(
     rows: &impl Rows,
     user: &UserId,
@@ -83,7 +83,8 @@ async fn still_mentions(
     Ok(message.is_some_and(|it| it.draft.mentions.contains(user)))
 }
 
-/// How many unread messages mention the user now. An edit or a deletion may have taken one back.
+/// Counts the unread messages that currently mention the user. An edit or deletion may have removed
+/// a mention.
 async fn mentions(rows: &impl Rows, user: &UserId, unread: Unread) -> Result<u32, StoreError> {
     let Unread { conversation: id, after_seq, head_seq } = unread;
     let (mut to, mut count) = (head_seq, 0);
@@ -95,12 +96,13 @@ async fn mentions(rows: &impl Rows, user: &UserId, unread: Unread) -> Result<u32
         let from = Partition::first_of_bucket(to).max(after_seq + 1);
         let [from_key, mut to_key] =
             [from, to].map(|seq| ClusteringKey::Mention(user.clone(), seq).to_bytes());
-        // Behind the last key.
+        // Makes the upper bound exclusive.
         to_key.push(0);
         let bucket = Partition::bucket(id, to);
         let found = rows.between(Kind::Mention, &bucket, [from_key, to_key], left).await?;
         let still = found.into_iter().map(|value| still_mentions(rows, id, user, value));
-        let still: Vec<bool> = stream::iter(still).buffered(READS_AT_ONCE).try_collect().await?;
+        let still: Vec<bool> =
+            stream::iter(still).buffered(CONCURRENT_READS_MAX).try_collect().await?;
         count += still.into_iter().filter(|is_one| *is_one).count();
         to = from - 1;
     }

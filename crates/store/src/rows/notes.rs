@@ -1,11 +1,11 @@
-//! What others added to messages: reactions, replies in a thread.
+//! Reads the reactions and thread replies of messages.
 
 use std::collections::BTreeMap;
 
 use conversation::projection::{
     ClusteringKey, MessageRow, Partition, ReactionRow, ReactorRow, ThreadRow,
 };
-use conversation::sequencer::{LoadedMessage, Needed};
+use conversation::sequencer::{LoadedMessage, RequiredMessage};
 use futures_util::future::try_join3;
 use wire::command::{MessageAnnotations, Reaction};
 use wire::{ConversationId, UserId};
@@ -16,11 +16,12 @@ use crate::contract::StoreError;
 pub(super) async fn message(
     rows: &impl Rows,
     id: ConversationId,
-    Needed { seq, user }: &Needed,
+    RequiredMessage { seq, user }: &RequiredMessage,
 ) -> Result<LoadedMessage, StoreError> {
     let bucket = Partition::bucket(id, *seq);
     let reactions = async {
-        // Also for an edit: the message stays at hand, and later reactions count on from here.
+        // Load reactions even for an edit: the message stays cached, and later reactions are
+        // counted from this state.
         let reactions = reactions(rows, &bucket, (*seq, *seq)).await?;
         let Some(user) = user else { return Ok((reactions, Vec::new())) };
         let own = reactions_of(rows, &bucket, user, (*seq, *seq)).await?;
@@ -73,7 +74,7 @@ fn note(notes: &mut BTreeMap<u64, MessageAnnotations>, seq: u64) -> &mut Message
     notes.entry(seq).or_insert_with(|| MessageAnnotations { seq, ..MessageAnnotations::default() })
 }
 
-/// Those that somebody still has.
+/// Reads the reactions with a non-zero count.
 async fn reactions(
     rows: &impl Rows,
     bucket: &Partition,
@@ -85,7 +86,7 @@ async fn reactions(
     found.filter(|row| row.as_ref().is_ok_and(|row| row.count > 0) || row.is_err()).collect()
 }
 
-/// Those of one user.
+/// Reads the active reactions of one user.
 async fn reactions_of(
     rows: &impl Rows,
     bucket: &Partition,

@@ -1,4 +1,4 @@
-//! How far users and their devices are.
+//! Reads the read cursors of users and the delivery cursors of their devices.
 
 use conversation::projection::{
     ClusteringKey, DeliveredRow, Partition, ReadCursorRow, ReadReceiptRow,
@@ -10,7 +10,7 @@ use wire::{ConversationId, UserId};
 use super::{Kind, ROWS_MAX, Rows, one, read};
 use crate::contract::StoreError;
 
-/// What users sent counts as read, and lies in rows of its own.
+/// Reads the read cursors. A user's own messages count as read, and are tracked in separate rows.
 pub(super) async fn reads(
     rows: &impl Rows,
     id: ConversationId,
@@ -48,7 +48,7 @@ pub(super) async fn delivered(
         None => [vec![0], vec![u8::MAX]],
     };
     let [from, mut to] = keys;
-    // Behind the last key.
+    // Makes the upper bound exclusive.
     to.push(0);
     let place = DeliveredRow::place(id);
     let found = rows.between(Kind::Delivered, &place, [from, to], ROWS_MAX).await?;

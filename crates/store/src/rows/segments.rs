@@ -1,4 +1,4 @@
-//! The members of a channel, one segment at a time.
+//! Loads the members of a channel, one segment at a time.
 
 use conversation::projection::{Partition, WholeRow};
 use conversation::sequencer::LoadedSegment;
@@ -8,7 +8,7 @@ use wire::ConversationId;
 use super::{Rows, read};
 use crate::contract::StoreError;
 
-/// Rows of one read. Other reads of the store get their turn between two.
+/// Number of rows per read. Other reads can run between pages.
 pub(crate) const PAGE_ROWS: usize = 1_024;
 
 pub(super) async fn load(
@@ -26,7 +26,7 @@ async fn all<T: WholeRow>(
     segment: u8,
 ) -> Result<Vec<T>, StoreError> {
     let partition = Partition::segment(id, segment);
-    // No byte of UTF-8 is as high.
+    // UTF-8 never contains the byte 0xff.
     let (mut from, end) = (vec![segment], vec![segment, u8::MAX]);
     let mut found = Vec::new();
     loop {

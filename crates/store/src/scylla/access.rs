@@ -1,13 +1,14 @@
-//! How this process and the servers prove to each other who they are: a password, and TLS.
+//! Mutual authentication of this process and the servers, with a password and TLS.
 //!
-//! What proves it can be replaced while connections live; the next ones use it. Nothing is taken
-//! from the process: the provider is ring, and no session is resumed, because a resumed one would
-//! skip the certificates.
+//! Credentials can be replaced at run time and then apply to new connections. No process-wide TLS
+//! state is used: the crypto provider is always ring, and session resumption is disabled because it
+//! would skip certificate verification.
 
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use async_trait::async_trait;
+use parking_lot::RwLock;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption, WebPkiServerVerifier};
 use rustls::crypto::ring::default_provider;
@@ -19,22 +20,22 @@ use scylla::authentication::{
     AuthError, AuthenticatorProvider, AuthenticatorSession, PlainTextAuthenticator,
 };
 
-/// What the servers are shown, and what they must show. Empty: anybody may be anybody, in plain
-/// text.
+/// Credentials and TLS settings. If both are absent, connections are unauthenticated and
+/// unencrypted.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
-    /// None: the cluster asks for no password.
+    /// `None` if the cluster requires no password.
     pub login: Option<Login>,
-    /// None: connections are plain.
+    /// `None` for unencrypted connections.
     pub tls: Option<Tls>,
 }
 
-/// A role of the cluster that may log in.
+/// The credentials of a cluster role.
 #[derive(Clone)]
 pub struct Login {
-    /// Its name.
+    /// The role's name.
     pub user: String,
-    /// Its password.
+    /// The role's password.
     pub password: String,
 }
 
@@ -44,15 +45,16 @@ impl fmt::Debug for Login {
     }
 }
 
-/// Certificates, as PEM text.
+/// TLS settings. Certificates and keys are PEM text.
 #[derive(Clone)]
 pub struct Tls {
-    /// The authorities of the servers' certificates.
+    /// CA certificates for verifying the servers.
     pub authorities: String,
-    /// The name that all of their certificates have. None: each has the address at which it is
-    /// reached.
+    /// The name that every server certificate must contain. With `None`, each certificate must
+    /// match the server's address.
     pub server_name: Option<String>,
-    /// The own chain, leaf first, and its key, for servers that ask for them.
+    /// The client certificate chain, leaf first, and its private key, for servers that require
+    /// them.
     pub own: Option<(String, String)>,
 }
 
@@ -62,58 +64,60 @@ impl fmt::Debug for Tls {
     }
 }
 
-/// Why an access cannot be used. Nobody was asked.
+/// The credentials are invalid. No server was contacted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccessError {
-    /// No authority, or one that is none.
+    /// The CA certificates are missing or invalid.
     #[error("[store] tls_ca: {0}")]
     Authorities(String),
-    /// Not a name that certificates have.
-    #[error("[store] tls_name: {0:?} is neither a name nor an address")]
+    /// The server name is not valid in a certificate.
+    #[error("[store] tls_name: {0:?} is neither a DNS name nor an IP address")]
     ServerName(String),
-    /// The own certificate or key is missing, or they do not fit.
+    /// The client certificate or key is missing, or they do not match.
     #[error("[store] tls_cert and tls_key: {0}")]
     Own(String),
-    /// There is TLS now and there was none, or the other way round.
-    #[error("[store]: TLS is switched on and off by a restart only")]
+    /// The new settings enable or disable TLS.
+    #[error("[store]: enabling or disabling TLS requires a restart")]
     Switched,
 }
 
-/// The access of the moment, as the driver uses it.
+/// The current credentials, in the form that the driver uses.
 pub(super) struct Credentials {
     login: RwLock<Option<Login>>,
-    tls: Option<Arc<Handshakes>>,
+    tls: Option<Arc<ReloadableTls>>,
 }
 
 impl Credentials {
     pub(super) fn new(access: &Access) -> Result<Arc<Self>, AccessError> {
         let tls = match &access.tls {
-            Some(tls) => Some(Arc::new(Handshakes(RwLock::new(Arc::new(Proof::new(tls)?))))),
+            Some(tls) => {
+                Some(Arc::new(ReloadableTls(RwLock::new(Arc::new(TlsMaterial::new(tls)?)))))
+            }
             None => None,
         };
         Ok(Arc::new(Self { login: RwLock::new(access.login.clone()), tls }))
     }
 
-    /// The next connections use this.
+    /// Replaces the credentials for new connections.
     pub(super) fn renew(&self, access: &Access) -> Result<(), AccessError> {
         match (&self.tls, &access.tls) {
             (Some(handshakes), Some(tls)) => {
-                let proof = Arc::new(Proof::new(tls)?);
-                *handshakes.0.write().unwrap_or_else(PoisonError::into_inner) = proof;
+                let material = Arc::new(TlsMaterial::new(tls)?);
+                *handshakes.0.write() = material;
             }
             (None, None) => {}
             (Some(_), None) | (None, Some(_)) => return Err(AccessError::Switched),
         }
-        *self.login.write().unwrap_or_else(PoisonError::into_inner) = access.login.clone();
+        *self.login.write() = access.login.clone();
         Ok(())
     }
 
-    /// For the driver. None: connections are plain.
+    /// Returns the TLS configuration for the driver, or `None` for unencrypted connections.
     pub(super) fn tls_config(&self) -> Option<Arc<ClientConfig>> {
         let handshakes = self.tls.clone()?;
         let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
-            .expect("ring knows all versions")
+            .expect("ring supports the default TLS versions")
             .dangerous()
             .with_custom_certificate_verifier(handshakes.clone())
             .with_client_cert_resolver(handshakes);
@@ -122,7 +126,7 @@ impl Credentials {
     }
 
     pub(super) fn has_login(&self) -> bool {
-        self.login.read().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.login.read().is_some()
     }
 }
 
@@ -132,36 +136,37 @@ impl AuthenticatorProvider for Credentials {
         &self,
         authenticator_name: &str,
     ) -> Result<(Option<Vec<u8>>, Box<dyn AuthenticatorSession>), AuthError> {
-        let login = self.login.read().unwrap_or_else(PoisonError::into_inner).clone();
-        let Login { user, password } = login.ok_or("a password is wanted, and there is none")?;
+        let login = self.login.read().clone();
+        let Login { user, password } =
+            login.ok_or("the server requires a password, but none is configured")?;
         let plain = PlainTextAuthenticator::new(user, password);
         plain.start_authentication_session(authenticator_name).await
     }
 }
 
-/// To find out whether a server speaks TLS at all.
-pub(super) fn trusting_nobody() -> Arc<ClientConfig> {
+/// Returns a TLS configuration with an empty trust store, for detecting whether a server uses TLS.
+pub(super) fn tls_config_without_roots() -> Arc<ClientConfig> {
     let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
-        .expect("ring knows all versions")
+        .expect("ring supports the default TLS versions")
         .with_root_certificates(RootCertStore::empty())
         .with_no_client_auth();
     Arc::new(config)
 }
 
-/// Makes handshakes with the proof of the moment.
+/// Verifies servers and supplies the client certificate, using the current TLS material.
 #[derive(Debug)]
-struct Handshakes(RwLock<Arc<Proof>>);
+struct ReloadableTls(RwLock<Arc<TlsMaterial>>);
 
 #[derive(Debug)]
-struct Proof {
-    /// Knows the authorities.
+struct TlsMaterial {
+    /// Verifies server certificates against the configured CAs.
     servers: Arc<WebPkiServerVerifier>,
     server_name: Option<ServerName<'static>>,
     own: Option<Arc<CertifiedKey>>,
 }
 
-impl Proof {
+impl TlsMaterial {
     fn new(tls: &Tls) -> Result<Self, AccessError> {
         let provider = Arc::new(default_provider());
         let unusable = |error: &dyn fmt::Display| AccessError::Authorities(error.to_string());
@@ -171,7 +176,7 @@ impl Proof {
             roots.add(authority).map_err(|error| unusable(&error))?;
         }
         if roots.is_empty() {
-            return Err(unusable(&"no certificate in PEM"));
+            return Err(unusable(&"no PEM certificate found"));
         }
         let servers =
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone())
@@ -198,13 +203,13 @@ impl Proof {
     }
 }
 
-impl Handshakes {
-    fn proof(&self) -> Arc<Proof> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+impl ReloadableTls {
+    fn material(&self) -> Arc<TlsMaterial> {
+        self.0.read().clone()
     }
 }
 
-impl ServerCertVerifier for Handshakes {
+impl ServerCertVerifier for ReloadableTls {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -213,9 +218,9 @@ impl ServerCertVerifier for Handshakes {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let proof = self.proof();
-        let name = proof.server_name.as_ref().unwrap_or(server_name);
-        proof.servers.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
+        let material = self.material();
+        let name = material.server_name.as_ref().unwrap_or(server_name);
+        material.servers.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
     }
 
     fn verify_tls12_signature(
@@ -224,7 +229,7 @@ impl ServerCertVerifier for Handshakes {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.proof().servers.verify_tls12_signature(message, cert, signature)
+        self.material().servers.verify_tls12_signature(message, cert, signature)
     }
 
     fn verify_tls13_signature(
@@ -233,24 +238,24 @@ impl ServerCertVerifier for Handshakes {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.proof().servers.verify_tls13_signature(message, cert, signature)
+        self.material().servers.verify_tls13_signature(message, cert, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.proof().servers.supported_verify_schemes()
+        self.material().servers.supported_verify_schemes()
     }
 }
 
-impl ResolvesClientCert for Handshakes {
+impl ResolvesClientCert for ReloadableTls {
     fn resolve(
         &self,
         _root_hint_subjects: &[&[u8]],
         _schemes: &[SignatureScheme],
     ) -> Option<Arc<CertifiedKey>> {
-        self.proof().own.clone()
+        self.material().own.clone()
     }
 
     fn has_certs(&self) -> bool {
-        self.proof().own.is_some()
+        self.material().own.is_some()
     }
 }

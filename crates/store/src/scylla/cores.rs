@@ -1,8 +1,8 @@
-//! The timed leases of cores: one partition for each region, so that all of them are read at once.
+//! The timed leases of cores. Each region has one partition, so one query reads all of its leases.
 //!
-//! A row is forgotten a day after its last renewal, which is far longer than a lease holds, and
-//! than any write of it can be under way. So that it goes as a whole, a renewal writes all of it;
-//! of one that was broken the rest goes first.
+//! A row expires one day after its last renewal, which is far longer than a lease lasts or a write
+//! can be in flight. A renewal writes all columns so that they expire together. In a broken lease,
+//! the other columns expire before the `broken` flag.
 
 use conversation::shard::{Beat, Cas, CoreLease, Nonce};
 use scylla::DeserializeRow;
@@ -12,10 +12,10 @@ use wire::{NodeId, RegionId, ZoneId};
 
 use super::handle::Handle;
 use super::lease::retry_read;
-use super::reach::{self, Reach};
+use super::routing::{self, Routing};
 use crate::contract::{CoreKey, StoreError};
 
-/// The row, as the statements name it.
+/// The selected columns of a core lease row.
 #[derive(DeserializeRow)]
 struct CoreColumns {
     incarnation: Uuid,
@@ -30,27 +30,27 @@ impl Handle {
         zone: ZoneId,
         region: RegionId,
     ) -> Result<Vec<CoreLease>, StoreError> {
-        let reach = self.serial(&self.cores_reach(zone, region)?);
+        let routing = self.serial(&self.cores_routing(zone, region)?);
         let statement = &self.statements(zone)?.control.core_leases;
         let statement = self.bound(statement, &(i32::from(region.0),))?;
-        let read = || self.scylla.rows(&reach, statement.clone(), usize::MAX);
+        let read = || self.scylla.rows(&routing, statement.clone(), usize::MAX);
         let rows: Vec<CoreColumns> = retry_read(|| Box::pin(read())).await?;
         rows.into_iter().filter_map(|columns| self.core_lease_of(columns).transpose()).collect()
     }
 
     pub(super) async fn serial_core(&self, of: CoreKey) -> Result<Option<CoreLease>, StoreError> {
-        let reach = self.cores_reach(of.zone, of.region)?;
-        retry_read(|| Box::pin(self.try_serial_core(&reach, of))).await
+        let routing = self.cores_routing(of.zone, of.region)?;
+        retry_read(|| Box::pin(self.try_serial_core(&routing, of))).await
     }
 
     async fn try_serial_core(
         &self,
-        reach: &Reach,
+        routing: &Routing,
         of: CoreKey,
     ) -> Result<Option<CoreLease>, StoreError> {
         let key = (i32::from(of.region.0), Uuid::from_u128(of.incarnation.0));
         let statement = self.bound(&self.statements(of.zone)?.control.core_lease, &key)?;
-        let found: Option<CoreColumns> = self.scylla.row(&self.serial(reach), statement).await?;
+        let found: Option<CoreColumns> = self.scylla.row(&self.serial(routing), statement).await?;
         found.map_or(Ok(None), |columns| self.core_lease_of(columns))
     }
 
@@ -61,7 +61,7 @@ impl Handle {
         };
         let corrupt = || StoreError::Corrupt {
             region: self.scylla.options.region,
-            what: "the lease of a core is not a lease".to_owned(),
+            what: "a core lease row is malformed".to_owned(),
         };
         Ok(Some(CoreLease {
             node: node.parse().map_err(|_| corrupt())?,
@@ -108,14 +108,18 @@ impl Handle {
         let write = self.bound(&self.statements(zone)?.control.renew_core, &values)?;
         self.decide_core(of, write, |row| match row {
             Some(row) if row.renewed(beat).is_some() => None,
-            // Nobody else writes the beats of this life.
+            // No other process writes the beats of this incarnation.
             Some(row) if row.beat == beat.next() && !row.broken => Some(Cas::Applied),
             _ => Some(Cas::Refused),
         })
         .await
     }
 
-    pub(super) async fn break_life(&self, of: CoreKey, beat: Beat) -> Result<Cas, StoreError> {
+    pub(super) async fn break_core_lease(
+        &self,
+        of: CoreKey,
+        beat: Beat,
+    ) -> Result<Cas, StoreError> {
         let values =
             (i32::from(of.region.0), Uuid::from_u128(of.incarnation.0), self.signed(beat.0)?);
         let write = self.bound(&self.statements(of.zone)?.control.break_core, &values)?;
@@ -133,14 +137,14 @@ impl Handle {
         write: BoundStatement,
         judge: impl Fn(Option<&CoreLease>) -> Option<Cas> + Send + Sync,
     ) -> Result<Cas, StoreError> {
-        let reach = self.cores_reach(of.zone, of.region)?;
+        let routing = self.cores_routing(of.zone, of.region)?;
         let judge = &judge;
         let read =
-            || async { self.try_serial_core(&reach, of).await.map(|row| judge(row.as_ref())) };
-        self.decide(&reach, write, || Box::pin(read())).await
+            || async { self.try_serial_core(&routing, of).await.map(|row| judge(row.as_ref())) };
+        self.decide(&routing, write, || Box::pin(read())).await
     }
 
-    fn cores_reach(&self, zone: ZoneId, region: RegionId) -> Result<Reach, StoreError> {
-        reach::conditional(&self.scylla.options, &self.scylla.profiles, zone, region)
+    fn cores_routing(&self, zone: ZoneId, region: RegionId) -> Result<Routing, StoreError> {
+        routing::conditional(&self.scylla.options, &self.scylla.profiles, zone, region)
     }
 }

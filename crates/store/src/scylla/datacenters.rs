@@ -1,5 +1,5 @@
-//! The datacenters that the cluster has, beside those that the configuration names; and what the
-//! next loss would stop.
+//! Compares the cluster's datacenters with the configuration, and computes the remaining
+//! redundancy.
 
 use std::collections::BTreeMap;
 
@@ -7,21 +7,22 @@ use scylla::cluster::ClusterState;
 use wire::{Durability, ZoneId};
 
 use super::ScyllaOptions;
-use super::schema::Wrong;
+use super::schema::SchemaIssue;
 
-/// The servers of a datacenter, as one connection sees them.
+/// Server counts of a datacenter, as seen by one connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Servers {
-    /// That belong to it.
+    /// Number of servers in the datacenter.
     pub all: usize,
-    /// That answer.
+    /// Number of servers that are connected.
     pub up: usize,
 }
 
-/// By the name of the datacenter.
+/// Server counts by datacenter name.
 pub type Datacenters = BTreeMap<String, Servers>;
 
-/// As the driver knows them. Empty when it could not ask yet.
+/// Returns the datacenters known to the driver. Empty until the driver has fetched the cluster
+/// metadata.
 pub(super) fn of(state: &ClusterState) -> Datacenters {
     let mut datacenters = Datacenters::new();
     for node in state.get_nodes_info() {
@@ -34,40 +35,40 @@ pub(super) fn of(state: &ClusterState) -> Datacenters {
     datacenters
 }
 
-/// Whether the configuration names a datacenter that the cluster does not have.
-pub(super) fn unknown(options: &ScyllaOptions, there: &Datacenters) -> Option<Wrong> {
+/// Returns an issue if the configuration names a datacenter that the cluster does not have.
+pub(super) fn unknown(options: &ScyllaOptions, there: &Datacenters) -> Option<SchemaIssue> {
     let mut named = options.datacenters.iter().map(|(_, name)| name);
     let unknown = named.find(|name| !there.is_empty() && !there.contains_key(*name))?;
     let known: Vec<_> = there.keys().map(String::as_str).collect();
-    Some(Wrong {
+    Some(SchemaIssue {
         what: format!("the cluster has no datacenter {unknown}; it has {}", known.join(", ")),
-        cure: "write [store] datacenters as the cluster calls them".to_owned(),
+        hint: "set [store] datacenters to the names that the cluster uses".to_owned(),
     })
 }
 
-/// The datacenters with fewer servers than this, for the copies that they should have.
+/// Returns an issue for each configured datacenter with fewer than `servers_min` servers.
 pub(super) fn too_small(
     options: &ScyllaOptions,
     there: &Datacenters,
     servers_min: usize,
-) -> Vec<Wrong> {
+) -> Vec<SchemaIssue> {
     let copies = options.copies;
     let named =
         there.iter().filter(|(name, _)| options.datacenters.iter().any(|(_, it)| it == *name));
     let small = named.filter(|(_, servers)| servers.all < servers_min);
-    let wrong = small.map(|(name, servers)| Wrong {
+    let wrong = small.map(|(name, servers)| SchemaIssue {
         what: format!(
-            "[store] copies = {copies} is more than datacenter {name} has servers ({})",
+            "[store] copies = {copies} exceeds the number of servers in datacenter {name} ({})",
             servers.all
         ),
-        cure: format!("write copies = {}, or add servers", servers.all),
+        hint: format!("set copies = {}, or add servers", servers.all),
     });
     wrong.collect()
 }
 
-/// For each zone and durability that has redundancy: whether acknowledgements would go on after the
-/// next failure. That is the loss of a whole datacenter for multi-region conversations, and of one
-/// server for single-region ones.
+/// Returns, for each zone and durability that is configured with redundancy, whether writes would
+/// still be acknowledged after one more failure. That failure is the loss of a whole datacenter for
+/// multi-region conversations, and of one server for single-region conversations.
 pub(super) fn redundancy(
     options: &ScyllaOptions,
     there: &Datacenters,
@@ -92,7 +93,9 @@ pub(super) fn redundancy(
     redundancy
 }
 
-/// `down`: servers of each datacenter. Some row has a copy on each of them.
+/// Returns whether a quorum survives the loss of any datacenter. `down` is the number of
+/// unreachable servers in each datacenter. The worst case is assumed: some row has a replica on
+/// each of those servers.
 fn survives_datacenter(copies: usize, down: &[usize]) -> bool {
     let left = down.iter().map(|down| copies.saturating_sub(*down));
     let (all, largest) = (left.clone().sum::<usize>(), left.max().unwrap_or_default());
@@ -121,21 +124,21 @@ mod tests {
     }
 
     #[test]
-    fn a_datacenter_that_the_cluster_lacks_is_told_with_those_that_it_has() {
+    fn an_unknown_datacenter_is_reported_with_the_existing_ones() {
         let mut options = options(1);
         assert_eq!(unknown(&options, &cluster(1, [1, 1, 1])), None);
         options.datacenters[1].1 = "dc9".to_owned();
         let wrong = unknown(&options, &cluster(1, [1, 1, 1])).unwrap();
         assert_eq!(wrong.what, "the cluster has no datacenter dc9; it has dc1, dc2, dc3");
-        assert_eq!(unknown(&options, &Datacenters::new()), None, "nobody has told yet");
+        assert_eq!(unknown(&options, &Datacenters::new()), None, "no cluster metadata yet");
     }
 
     #[test]
-    fn more_copies_than_servers_are_told_with_the_number_that_fits() {
+    fn more_copies_than_servers_are_reported_with_a_valid_number() {
         assert_eq!(too_small(&options(3), &cluster(3, [3, 3, 0]), 3), []);
         let wrong = too_small(&options(3), &cluster(1, [1, 1, 1]), 3);
         assert_eq!(wrong.len(), 3);
-        assert!(wrong[0].cure.starts_with("write copies = 1,"), "{wrong:?}");
+        assert!(wrong[0].hint.starts_with("set copies = 1,"), "{wrong:?}");
     }
 
     #[test]
@@ -145,7 +148,7 @@ mod tests {
             found.into_iter().map(|(_, durability, kept)| (durability, kept)).collect::<Vec<_>>()
         };
         use Durability::{MultiRegion, Region};
-        // A single copy in a datacenter never had any.
+        // With one replica per datacenter, single-region shards have no redundancy to report.
         assert_eq!(kept(1, 1, [1, 1, 1]), [(MultiRegion, true)]);
         assert_eq!(kept(1, 1, [1, 0, 1]), [(MultiRegion, false)]);
         assert_eq!(kept(3, 3, [3, 3, 3]), [(MultiRegion, true), (Region, true)]);

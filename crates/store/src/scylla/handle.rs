@@ -1,4 +1,4 @@
-//! The contract, in statements.
+//! Implements the store contract with CQL statements.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -16,29 +16,29 @@ use wire::limits::SLOTS_PER_CHUNK;
 use wire::{Durability, Epoch, NodeId, Position, RegionId, ShardId, Slot, ZoneId};
 
 use super::Scylla;
-use super::outages::Copies;
-use super::reach::{self, Reach};
+use super::outages::ReplicaSet;
+use super::routing::{self, Routing};
 use super::stamp::write_time;
 use super::statements::Statements;
 use crate::contract::{CoreKey, Leases, Log, Mark, Marks, Store, StoreError};
 use crate::rows::ROWS_MAX;
 
-/// Shards whose fences lie in one partition, so that they can be read together.
+/// Number of shards whose fences share a partition, so that they can be read together.
 const SHARDS_PER_GROUP: u16 = 64;
 
-/// One region's view. See [`Scylla::store`].
+/// One region's store handle. See [`Scylla::store`].
 pub(super) struct Handle {
     pub(super) scylla: Scylla,
-    /// Where single-region shards are kept: the region's own datacenter, unless the caller named
-    /// another.
+    /// The region in which single-region shards are read and written. It is the handle's own region
+    /// unless the caller selected another.
     pub(super) at: RegionId,
-    /// Multi-region shards are read and written there too.
+    /// Whether multi-region shards are also read and written in `at` alone.
     pub(super) is_local: bool,
-    /// Of each zone of the region.
+    /// The prepared statements for each of the region's zones.
     pub(super) zones: Arc<HashMap<ZoneId, Statements>>,
 }
 
-/// The columns by which every table of the log and the lease starts.
+/// Returns the leading key columns of the log and lease tables for a shard.
 pub(super) fn shard_key(shard: ShardId) -> (i32, i8, i32) {
     let class = match shard.durability {
         Durability::Region => 0,
@@ -51,7 +51,7 @@ fn unsigned(n: i64) -> u64 {
     u64::try_from(n).unwrap_or(0)
 }
 
-/// For a limit in a statement.
+/// Converts a row limit to a CQL `LIMIT` value.
 pub(super) fn limit_value(limit: usize) -> i32 {
     i32::try_from(limit.min(ROWS_MAX)).unwrap_or(i32::MAX)
 }
@@ -63,56 +63,57 @@ impl Handle {
             .ok_or(StoreError::NotInZone { region: self.scylla.options.region, zone })
     }
 
-    pub(super) fn reach(&self, shard: ShardId) -> Result<(Reach, &Statements), StoreError> {
+    pub(super) fn routing(&self, shard: ShardId) -> Result<(Routing, &Statements), StoreError> {
         let class = if self.is_local { Durability::Region } else { shard.durability };
         let (options, profiles) = (&self.scylla.options, &self.scylla.profiles);
-        let reach = reach::of_class(options, profiles, (shard, class), self.at)?;
-        Ok((reach, self.statements(shard.zone)?))
+        let routing = routing::of_class(options, profiles, (shard, class), self.at)?;
+        Ok((routing, self.statements(shard.zone)?))
     }
 
-    /// The statement with its values. They fit: both stand in this crate.
+    /// Binds values to a statement. Both are defined in this crate, so a mismatch means that the
+    /// table has a different schema.
     pub(super) fn bound(
         &self,
         statement: &PreparedStatement,
         values: &impl SerializeRow,
     ) -> Result<BoundStatement, StoreError> {
         let unfit =
-            |error| self.corrupt(format!("a table of another form than this version's: {error}"));
+            |error| self.corrupt(format!("a table does not match this version's schema: {error}"));
         statement.clone().bind(values).map_err(unfit)
     }
 
-    /// CQL has no unsigned numbers.
+    /// Converts a number to `i64`, because CQL has no unsigned integers.
     pub(super) fn signed(&self, n: u64) -> Result<i64, StoreError> {
-        i64::try_from(n).map_err(|_| self.past_bounds(n))
+        i64::try_from(n).map_err(|_| self.out_of_range(n))
     }
 
     pub(super) fn write_time(&self, at: Position) -> Result<i64, StoreError> {
-        write_time(at).ok_or_else(|| self.past_bounds(at.slot.0.max(at.epoch.0)))
+        write_time(at).ok_or_else(|| self.out_of_range(at.slot.0.max(at.epoch.0)))
     }
 
-    /// Nobody counts that far, so the number comes from bytes that nobody wrote. Nothing was
-    /// written.
-    pub(super) fn past_bounds(&self, n: u64) -> StoreError {
-        self.corrupt(format!("number {n} is past all bounds"))
+    /// Returns the error for an out-of-range number. Counters never get that high, so the number
+    /// must stem from corrupt data. Nothing was written.
+    pub(super) fn out_of_range(&self, n: u64) -> StoreError {
+        self.corrupt(format!("number {n} is out of range"))
     }
 
     pub(super) fn corrupt(&self, what: String) -> StoreError {
         StoreError::Corrupt { region: self.scylla.options.region, what }
     }
 
-    /// A write, from whose outcome [`Store::refuses`] learns.
+    /// Executes a write and records its outcome for [`Store::refuses`].
     async fn confirmed(
         &self,
         shard: ShardId,
-        reach: &Reach,
+        routing: &Routing,
         write: BoundStatement,
     ) -> Result<(), StoreError> {
-        let outcome = self.scylla.write(reach, write).await;
+        let outcome = self.scylla.write(routing, write).await;
         self.scylla.outages.learn(self.copies(shard), &outcome, Instant::now());
         outcome
     }
 
-    fn copies(&self, shard: ShardId) -> Copies {
+    fn copies(&self, shard: ShardId) -> ReplicaSet {
         let region = match shard.durability {
             Durability::Region => Some(self.at),
             Durability::MultiRegion => None,
@@ -120,7 +121,7 @@ impl Handle {
         (shard.zone, shard.durability, region)
     }
 
-    /// Rows of one chunk of the log from a slot on.
+    /// Reads the rows of one log chunk, starting at slot `from`.
     async fn read_chunk(
         &self,
         shard: ShardId,
@@ -128,15 +129,15 @@ impl Handle {
         from: Slot,
         limit: usize,
     ) -> Result<Vec<LogRow>, StoreError> {
-        let (reach, statements) = self.reach(shard)?;
+        let (routing, statements) = self.routing(shard)?;
         let (home, class, n) = shard_key(shard);
         let values =
             (home, class, n, self.signed(chunk)?, self.signed(from.0)?, limit_value(limit));
         let found: Vec<(i64, i64, Bytes)> =
-            self.scylla.rows(&reach, self.bound(&statements.read_log, &values)?, limit).await?;
+            self.scylla.rows(&routing, self.bound(&statements.read_log, &values)?, limit).await?;
         let row = |(slot, epoch, frame): (i64, i64, Bytes)| LogRow {
             at: Position { epoch: Epoch(unsigned(epoch)), slot: Slot(unsigned(slot)) },
-            // Not a view of the whole page, which would keep that in memory.
+            // Copy the frame, because a slice would keep the whole result page in memory.
             frame: Bytes::copy_from_slice(&frame),
         };
         Ok(found.into_iter().map(row).collect())
@@ -222,7 +223,7 @@ impl Leases for Handle {
     }
 
     async fn break_core(&self, of: CoreKey, beat: Beat) -> Result<Cas, StoreError> {
-        self.break_life(of, beat).await
+        self.break_core_lease(of, beat).await
     }
 
     async fn failed_over(&self, zone: ZoneId) -> Result<BTreeSet<RegionId>, StoreError> {
@@ -267,33 +268,33 @@ impl Store for Handle {
 #[async_trait]
 impl Log for Handle {
     async fn write_fence(&self, shard: ShardId, epoch: Epoch) -> Result<(), StoreError> {
-        let (reach, statements) = self.reach(shard)?;
+        let (routing, statements) = self.routing(shard)?;
         let (home, class, n) = shard_key(shard);
         let group = i32::from(shard.n / SHARDS_PER_GROUP);
-        // The write time is the epoch itself: the highest stays, in whatever order they arrive.
+        // The write timestamp is the epoch, so the highest epoch wins regardless of arrival order.
         let epoch = self.signed(epoch.0)?;
         let values = (epoch, epoch, home, class, group, n);
-        self.confirmed(shard, &reach, self.bound(&statements.write_fence, &values)?).await
+        self.confirmed(shard, &routing, self.bound(&statements.write_fence, &values)?).await
     }
 
     async fn fence(&self, shard: ShardId) -> Result<Epoch, StoreError> {
-        let (reach, statements) = self.reach(shard)?;
+        let (routing, statements) = self.routing(shard)?;
         let (home, class, n) = shard_key(shard);
         let group = i32::from(shard.n / SHARDS_PER_GROUP);
         let found = self
             .scylla
-            .row(&reach, self.bound(&statements.fence, &(home, class, group, n))?)
+            .row(&routing, self.bound(&statements.fence, &(home, class, group, n))?)
             .await?;
         Ok(found.map_or(Epoch(0), |(epoch,): (i64,)| Epoch(unsigned(epoch))))
     }
 
     async fn append(&self, shard: ShardId, at: Position, frame: Bytes) -> Result<(), StoreError> {
-        let (reach, statements) = self.reach(shard)?;
+        let (routing, statements) = self.routing(shard)?;
         let (home, class, n) = shard_key(shard);
         let chunk = self.signed(at.slot.0 / SLOTS_PER_CHUNK)?;
         let values =
             (frame, home, class, n, chunk, self.signed(at.slot.0)?, self.signed(at.epoch.0)?);
-        self.confirmed(shard, &reach, self.bound(&statements.append, &values)?).await
+        self.confirmed(shard, &routing, self.bound(&statements.append, &values)?).await
     }
 
     async fn read_log(
@@ -302,11 +303,11 @@ impl Log for Handle {
         from: Slot,
         limit: usize,
     ) -> Result<Vec<LogRow>, StoreError> {
-        self.reach(shard)?;
+        self.routing(shard)?;
         let mut out = Vec::new();
         let mut chunk = from.0 / SLOTS_PER_CHUNK;
-        // Two at a time: appends overtake each other by less than a chunk, so that behind an empty
-        // one there may be rows, but not behind two.
+        // Read two chunks at a time. Appends are reordered by less than one chunk, so rows may
+        // follow one empty chunk, but not two.
         while out.len() < limit {
             let left = limit - out.len();
             let (first, second) = try_join!(
@@ -325,7 +326,7 @@ impl Log for Handle {
         Ok(out)
     }
 
-    /// The servers drop old rows ([`schema`](super::schema)).
+    /// Does nothing, because the servers expire old rows ([`schema`](super::schema)).
     async fn trim_log(&self, _shard: ShardId, _before: Slot) -> Result<(), StoreError> {
         Ok(())
     }
@@ -343,22 +344,22 @@ impl Marks for Handle {
         mark: &Mark,
         at: Position,
     ) -> Result<(), StoreError> {
-        let (reach, statements) = self.reach(shard)?;
+        let (routing, statements) = self.routing(shard)?;
         let (home, class, n) = shard_key(shard);
         let (kind, id) = mark_key(mark);
         let time = self.write_time(at)?;
         let values =
             (time, self.signed(at.epoch.0)?, self.signed(at.slot.0)?, home, class, n, kind, id);
-        self.scylla.write(&reach, self.bound(&statements.write_mark, &values)?).await
+        self.scylla.write(&routing, self.bound(&statements.write_mark, &values)?).await
     }
 
     async fn mark(&self, shard: ShardId, mark: &Mark) -> Result<Option<Position>, StoreError> {
-        let (reach, statements) = self.reach(shard)?;
+        let (routing, statements) = self.routing(shard)?;
         let (home, class, n) = shard_key(shard);
         let (kind, id) = mark_key(mark);
         let found = self
             .scylla
-            .row(&reach, self.bound(&statements.mark, &(home, class, n, kind, id))?)
+            .row(&routing, self.bound(&statements.mark, &(home, class, n, kind, id))?)
             .await?;
         let position = |(epoch, slot): (i64, i64)| Position {
             epoch: Epoch(unsigned(epoch)),
@@ -373,12 +374,13 @@ impl Marks for Handle {
         region: RegionId,
         as_of_ms: u64,
     ) -> Result<(), StoreError> {
-        let (reach, statements) = self.reach(shard)?;
+        let (routing, statements) = self.routing(shard)?;
         let (home, class, n) = shard_key(shard);
-        // The write time is the time itself: the latest stays, in whatever order they arrive.
+        // The write timestamp is the freshness time, so the latest time wins regardless of arrival
+        // order.
         let as_of_ms = self.signed(as_of_ms)?;
         let values = (as_of_ms, as_of_ms, home, class, n, i32::from(region.0));
-        self.scylla.write(&reach, self.bound(&statements.write_fresh_as_of, &values)?).await
+        self.scylla.write(&routing, self.bound(&statements.write_fresh_as_of, &values)?).await
     }
 
     async fn fresh_as_of(
@@ -386,10 +388,11 @@ impl Marks for Handle {
         shard: ShardId,
         region: RegionId,
     ) -> Result<Option<u64>, StoreError> {
-        let (reach, statements) = self.reach(shard)?;
+        let (routing, statements) = self.routing(shard)?;
         let (home, class, n) = shard_key(shard);
         let values = (home, class, n, i32::from(region.0));
-        let found = self.scylla.row(&reach, self.bound(&statements.fresh_as_of, &values)?).await?;
+        let found =
+            self.scylla.row(&routing, self.bound(&statements.fresh_as_of, &values)?).await?;
         Ok(found.map(|(as_of_ms,): (i64,)| unsigned(as_of_ms)))
     }
 }

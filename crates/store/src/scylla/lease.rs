@@ -1,8 +1,9 @@
-//! The conditional writes of a shard's lease. They touch the keyspace of leases alone, at SERIAL.
+//! The conditional writes of a shard's lease. They only access the lease keyspace, at SERIAL
+//! consistency.
 //!
-//! A conditional write with an unknown outcome is settled by a serial read first: the read finds it
-//! done, or makes sure that it never will be. Only then is it tried again. Only `[applied]` is read
-//! of an answer: the other columns depend on the server.
+//! A conditional write with an unknown outcome is first resolved by a serial read, which either
+//! finds it applied or ensures that it never will be. Only then is the write retried. Only the
+//! `[applied]` column of a result is read, because the other columns depend on the server.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,16 +20,17 @@ use wire::{Epoch, NodeId, RegionId, ShardId, Slot};
 
 use super::call::{Failure, failure, unavailable};
 use super::handle::{Handle, shard_key};
-use super::reach::{self, Reach};
+use super::routing::{self, Routing};
 use crate::contract::StoreError;
 
-/// A conditional write that is in doubt for this long stays in doubt. Claims that meet time out and
-/// start over, several times.
+/// A conditional write that is still in doubt after this time fails with an unknown outcome.
+/// Contending claims may time out and restart several times.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between two attempts, drawn each time: claimants that met do not meet again.
+/// Range of the random delay between attempts, which keeps contending claimants from colliding
+/// again.
 const BACKOFF_MS: std::ops::Range<u64> = 20..250;
 
-/// The row, as the statement names it.
+/// The selected columns of a shard lease row.
 #[derive(DeserializeRow)]
 pub(super) struct LeaseColumns {
     epoch: Option<i64>,
@@ -45,29 +47,33 @@ pub(super) struct LeaseColumns {
 
 impl Handle {
     pub(super) async fn serial_lease(&self, shard: ShardId) -> Result<Lease, StoreError> {
-        let reach = self.conditional_reach(shard)?;
-        retry_read(|| Box::pin(self.try_serial_lease(&reach, shard))).await
+        let routing = self.conditional_routing(shard)?;
+        retry_read(|| Box::pin(self.try_serial_lease(&routing, shard))).await
     }
 
-    async fn try_serial_lease(&self, reach: &Reach, shard: ShardId) -> Result<Lease, StoreError> {
-        let reach = self.serial(reach);
+    async fn try_serial_lease(
+        &self,
+        routing: &Routing,
+        shard: ShardId,
+    ) -> Result<Lease, StoreError> {
+        let routing = self.serial(routing);
         let statements = self.statements(shard.zone)?;
         let found = self
             .scylla
-            .row(&reach, self.bound(&statements.control.lease, &shard_key(shard))?)
+            .row(&routing, self.bound(&statements.control.lease, &shard_key(shard))?)
             .await?;
         found.map_or(Ok(Lease::default()), |columns| self.lease_of(shard, columns))
     }
 
-    /// The same copies, for a serial read.
-    pub(super) fn serial(&self, reach: &Reach) -> Reach {
-        Reach { profile: self.scylla.profiles.serial.clone(), ..reach.clone() }
+    /// Returns the routing for a serial read of the same replicas.
+    pub(super) fn serial(&self, routing: &Routing) -> Routing {
+        Routing { profile: self.scylla.profiles.serial.clone(), ..routing.clone() }
     }
 
     fn lease_of(&self, shard: ShardId, columns: LeaseColumns) -> Result<Lease, StoreError> {
         let corrupt = || StoreError::Corrupt {
             region: self.scylla.options.region,
-            what: format!("the lease of {shard} is not a lease"),
+            what: format!("the lease row of {shard} is malformed"),
         };
         let number = |n: i64| u64::try_from(n).map_err(|_| corrupt());
         let starts = columns.starts.unwrap_or_default().into_iter();
@@ -126,7 +132,7 @@ impl Handle {
             } else if lease.epoch == observed.next() && lease.nonce == nonce {
                 Some(Cas::Applied)
             } else {
-                // Another's; or it was ours, and has been claimed over since.
+                // The claim belongs to another node, or it was ours and has since been superseded.
                 Some(Cas::Refused)
             }
         })
@@ -141,8 +147,8 @@ impl Handle {
         start: Slot,
     ) -> Result<Cas, StoreError> {
         let statements = self.statements(shard.zone)?;
-        // Between a claim and its seal nothing else changes the row: what is read here is what the
-        // seal finds.
+        // The row cannot otherwise change between a claim and its seal, so the seal applies to the
+        // row read here.
         let Some(sealed) =
             self.serial_lease(shard).await?.sealed_at(shard.durability, epoch, nonce, start)
         else {
@@ -235,60 +241,66 @@ impl Handle {
         write: BoundStatement,
         judge: impl Fn(&Lease) -> Option<Cas> + Send + Sync,
     ) -> Result<Cas, StoreError> {
-        let reach = self.conditional_reach(shard)?;
+        let routing = self.conditional_routing(shard)?;
         let judge = &judge;
         let read =
-            || async { self.try_serial_lease(&reach, shard).await.map(|lease| judge(&lease)) };
-        self.decide(&reach, write, || Box::pin(read())).await
+            || async { self.try_serial_lease(&routing, shard).await.map(|lease| judge(&lease)) };
+        self.decide(&routing, write, || Box::pin(read())).await
     }
 
-    /// Makes the conditional write until its outcome is known. `judge` reads the row serially and
-    /// says what it means for it; nothing: it has not been done, and has to be made again.
+    /// Executes a conditional write until its outcome is known. `judge` reads the row serially and
+    /// returns the outcome, or `None` if the write was not applied and must be retried.
     pub(super) async fn decide<'a>(
         &self,
-        reach: &Reach,
+        routing: &Routing,
         mut write: BoundStatement,
         judge: impl Fn() -> BoxFuture<'a, Result<Option<Cas>, StoreError>> + Send,
     ) -> Result<Cas, StoreError> {
-        write.set_execution_profile_handle(Some(reach.profile.clone()));
+        write.set_execution_profile_handle(Some(routing.profile.clone()));
         write.set_is_idempotent(false);
         let begun = Instant::now();
-        let mut doubt = false;
+        let mut outcome_unknown = false;
         loop {
-            let turn =
-                self.scylla.admission.enter(reach).await.map_err(|error| in_doubt(doubt, error))?;
+            let permit = self
+                .scylla
+                .admission
+                .enter(routing)
+                .await
+                .map_err(|error| in_doubt(outcome_unknown, error))?;
             let outcome = applied(self.scylla.session.execute_bound_unpaged(&write).await);
-            drop(turn);
+            drop(permit);
             let error = match outcome {
                 Ok(true) => return Ok(Cas::Applied),
-                Ok(false) if !doubt => return Ok(Cas::Refused),
+                Ok(false) if !outcome_unknown => return Ok(Cas::Refused),
                 Ok(false) => StoreError::Unknown,
-                Err(Failure::Nothing { answering }) if !doubt => unavailable(reach, answering),
+                Err(Failure::NotApplied { answering }) if !outcome_unknown => {
+                    unavailable(routing, answering)
+                }
                 Err(_) => {
-                    doubt = true;
+                    outcome_unknown = true;
                     StoreError::Unknown
                 }
             };
-            if doubt && let Ok(Some(cas)) = judge().await {
+            if outcome_unknown && let Ok(Some(cas)) = judge().await {
                 return Ok(cas);
             }
-            if begun.elapsed() >= SETTLE_TIMEOUT || !doubt {
+            if begun.elapsed() >= SETTLE_TIMEOUT || !outcome_unknown {
                 return Err(error);
             }
             back_off().await;
         }
     }
 
-    fn conditional_reach(&self, shard: ShardId) -> Result<Reach, StoreError> {
-        reach::conditional(&self.scylla.options, &self.scylla.profiles, shard.zone, shard.home)
+    fn conditional_routing(&self, shard: ShardId) -> Result<Routing, StoreError> {
+        routing::conditional(&self.scylla.options, &self.scylla.profiles, shard.zone, shard.home)
     }
 }
 
-/// Stored, so the numbers must not change.
+/// Returns the stored code of a fence mode. The codes are persisted and must not change.
 fn fence_mode_code(mode: FenceMode) -> i8 {
     match mode {
         FenceMode::Lease => 1,
-        // This version writes no mode that it does not know.
+        // This version never writes a mode that it does not know.
         _ => 0,
     }
 }
@@ -301,11 +313,12 @@ fn fence_mode(code: Option<i8>) -> Option<FenceMode> {
     }
 }
 
-fn in_doubt(doubt: bool, error: StoreError) -> StoreError {
-    if doubt { StoreError::Unknown } else { error }
+fn in_doubt(outcome_unknown: bool, error: StoreError) -> StoreError {
+    if outcome_unknown { StoreError::Unknown } else { error }
 }
 
-/// The first column of the only row. The other columns depend on the server and the outcome.
+/// Extracts `[applied]`, the first column of the only row. The other columns depend on the server
+/// and the outcome.
 fn applied(
     result: Result<scylla::response::query_result::QueryResult, ExecutionError>,
 ) -> Result<bool, Failure> {
@@ -313,16 +326,16 @@ fn applied(
         tracing::debug!(%error, "conditional write attempt failed");
         failure(&error)
     })?;
-    let doubt = Failure::Doubt { answering: 0 };
-    let rows = result.into_rows_result().map_err(|_| doubt)?;
-    let row: Row = rows.first_row().map_err(|_| doubt)?;
+    let outcome_unknown = Failure::InDoubt { answering: 0 };
+    let rows = result.into_rows_result().map_err(|_| outcome_unknown)?;
+    let row: Row = rows.first_row().map_err(|_| outcome_unknown)?;
     match row.columns.first() {
         Some(Some(CqlValue::Boolean(applied))) => Ok(*applied),
-        _ => Err(doubt),
+        _ => Err(outcome_unknown),
     }
 }
 
-/// Retries a serial read: it too may time out when it meets a conditional write.
+/// Retries a serial read, which can also time out when it contends with a conditional write.
 pub(super) async fn retry_read<'a, T>(
     read: impl Fn() -> BoxFuture<'a, Result<T, StoreError>> + Send,
 ) -> Result<T, StoreError> {

@@ -1,44 +1,47 @@
-//! Writes that the servers have not confirmed for a while: their disks are full, or they are gone.
+//! Detects outages, in which the servers confirm no writes for a while because their disks are full
+//! or they are down.
 //!
-//! Nothing new is taken for them ([`Store::refuses`](crate::Store::refuses)), so that clients learn
-//! at once what they would otherwise learn by waiting. What was begun is repeated, and a core writes
-//! now and again to see whether it can: the first write that is confirmed ends it.
+//! During an outage, new writes are rejected ([`Store::refuses`](crate::Store::refuses)), so that
+//! clients fail fast instead of timing out. Writes in progress are retried, and a core periodically
+//! writes a probe. The first confirmed write ends the outage.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use wire::{Durability, RegionId, ZoneId};
 
 use crate::contract::StoreError;
 
-/// The takeover of a server that died takes less.
+/// Duration of an outage after which new writes are rejected. Failing over from a dead server takes
+/// less time.
 const REFUSED_AFTER: Duration = Duration::from_secs(10);
 
-/// The copies that confirm together; a single-region shard's are those of one region.
-pub(super) type Copies = (ZoneId, Durability, Option<RegionId>);
+/// The replicas that confirm a write together. For a single-region shard, these are the replicas of
+/// one region.
+pub(super) type ReplicaSet = (ZoneId, Durability, Option<RegionId>);
 
-/// Since when no write of these copies was confirmed.
+/// The start of the current outage of each replica set.
 #[derive(Default)]
-pub(super) struct Outages(Mutex<HashMap<Copies, Instant>>);
+pub(super) struct Outages(Mutex<HashMap<ReplicaSet, Instant>>);
 
 impl Outages {
-    pub(super) fn learn(&self, copies: Copies, outcome: &Result<(), StoreError>, now: Instant) {
-        let mut since = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn learn(&self, copies: ReplicaSet, outcome: &Result<(), StoreError>, now: Instant) {
+        let mut since = self.0.lock();
         match outcome {
             Ok(()) => _ = since.remove(&copies),
             Err(StoreError::Unavailable { .. } | StoreError::Unknown) => {
                 since.entry(copies).or_insert(now);
             }
-            // These say nothing about the servers.
+            // These errors do not indicate a server problem.
             Err(StoreError::NotInZone { .. } | StoreError::Corrupt { .. } | StoreError::Closed) => {
             }
         }
     }
 
-    /// For how long, if that is long enough to refuse.
-    pub(super) fn lasts(&self, copies: Copies, now: Instant) -> Option<Duration> {
-        let since = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Returns the duration of the outage, if it is long enough for new writes to be rejected.
+    pub(super) fn lasts(&self, copies: ReplicaSet, now: Instant) -> Option<Duration> {
+        let since = self.0.lock();
         let lasts = now.saturating_duration_since(*since.get(&copies)?);
         (lasts >= REFUSED_AFTER).then_some(lasts)
     }
@@ -49,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn copies_that_confirm_nothing_for_a_while_are_refused_until_they_confirm_one_write() {
+    fn writes_are_rejected_during_an_outage_until_one_is_confirmed() {
         let (outages, begun) = (Outages::default(), Instant::now());
         let at = |seconds| begun + Duration::from_secs(seconds);
         let copies = |region| (ZoneId(1), Durability::Region, Some(RegionId(region)));
@@ -57,7 +60,7 @@ mod tests {
         outages.learn(copies(1), &Err(StoreError::Unknown), at(8));
         assert_eq!(outages.lasts(copies(1), at(9)), None);
         assert_eq!(outages.lasts(copies(1), at(12)), Some(Duration::from_secs(12)));
-        assert_eq!(outages.lasts(copies(2), at(12)), None, "others go on");
+        assert_eq!(outages.lasts(copies(2), at(12)), None, "other regions are unaffected");
         outages.learn(copies(1), &Err(StoreError::Closed), at(12));
         outages.learn(copies(1), &Ok(()), at(13));
         assert_eq!(outages.lasts(copies(1), at(30)), None);

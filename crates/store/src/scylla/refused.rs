@@ -1,4 +1,5 @@
-//! What the driver's errors say about passwords and certificates: that another try does not help.
+//! Recognizes password and certificate failures among the driver's errors. Retrying does not fix
+//! them.
 
 use std::io;
 
@@ -11,56 +12,60 @@ use scylla::errors::{
 
 use super::access::Access;
 
-/// Why the servers and this process do not let each other in. Each text names the field to change.
+/// A permanent authentication or TLS failure. Each message names the configuration field to change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// The cluster does not know the user, or the password is another one.
-    #[error("[store] user, password_file: the cluster does not let {user:?} in with this password")]
+    /// The user is unknown or the password is wrong.
+    #[error("[store] user, password_file: the cluster rejected user {user:?} with this password")]
     Password {
-        /// Who wanted in.
+        /// The rejected user.
         user: String,
     },
-    /// The cluster wants a password, and there is none.
-    #[error("[store] user, password_file: the cluster lets nobody in without them; add both")]
+    /// The cluster requires a password, but none is configured.
+    #[error("[store] user, password_file: the cluster requires authentication; set both")]
     PasswordMissing,
-    /// The port does not speak TLS.
+    /// The port does not support TLS.
     #[error(
-        "[store] tls_ca: the server speaks no TLS at this port; take tls_ca out, or name the port that does in contact_points"
+        "[store] tls_ca: the server does not support TLS on this port; remove tls_ca, or \
+         use the TLS port in contact_points"
     )]
     Plain,
-    /// The port speaks nothing but TLS.
+    /// The port requires TLS.
     #[error(
-        "[store] tls_ca: the server speaks only TLS at this port; name the file with the authority of its certificate"
+        "[store] tls_ca: the server requires TLS on this port; set tls_ca to the file with \
+         the CA that issued its certificate"
     )]
     TlsMissing,
-    /// The server's certificate is by somebody else.
-    #[error("[store] tls_ca: the server's certificate is by none of the authorities in this file")]
+    /// The server's certificate was issued by an untrusted CA.
+    #[error("[store] tls_ca: the server's certificate was not issued by any CA in this file")]
     Authority,
-    /// The server's certificate is for somebody else.
+    /// The server's certificate does not match the expected name.
     #[error(
-        "[store] tls_name: the server's certificate is not for this name, or without tls_name not for its address: {0}"
+        "[store] tls_name: the server's certificate does not match this name, or the \
+         server's address if tls_name is unset: {0}"
     )]
     ServerName(String),
-    /// The server's certificate has expired, or the like.
-    #[error("[store] contact_points: the server's certificate is not good: {0}")]
+    /// The server's certificate is invalid for another reason, such as expiry.
+    #[error("[store] contact_points: the server's certificate is invalid: {0}")]
     ServerCertificate(String),
-    /// The server does not take the own certificate, or misses one.
+    /// The server rejected the client certificate, or requires one.
     #[error(
-        "[store] tls_cert, tls_key: the server wants a certificate by an authority that it knows ({0})"
+        "[store] tls_cert, tls_key: the server requires a client certificate from a CA that \
+         it trusts ({0})"
     )]
     OwnCertificate(String),
 }
 
-/// What the last contact point said to the first connection.
-pub(super) enum Answer {
+/// Why the initial connection to the last contact point failed.
+pub(super) enum ConnectFailure {
     Refused(Refused),
-    /// It hung up, or answered in another protocol.
-    Nonsense,
-    /// Nothing, or something that may pass.
+    /// The server closed the connection or responded in another protocol.
+    ProtocolError,
+    /// No response, or an error that may be transient.
     Other,
 }
 
-impl Answer {
+impl ConnectFailure {
     pub(super) fn of(error: &NewSessionError, access: &Access) -> Self {
         let NewSessionError::MetadataError(MetadataError::ConnectionPoolError(
             ConnectionPoolError::Broken { last_connection_error },
@@ -75,7 +80,8 @@ impl Answer {
                 ConnectionSetupRequestErrorKind::MissingAuthentication => {
                     Self::Refused(Refused::PasswordMissing)
                 }
-                // The same kind of error says that the servers with the passwords do not answer.
+                // Servers use the same error kind when the replicas that store the passwords are
+                // unavailable.
                 ConnectionSetupRequestErrorKind::DbError(DbError::AuthenticationError, why)
                     if !why.contains("Unable to perform authentication") =>
                 {
@@ -90,19 +96,20 @@ impl Answer {
     }
 }
 
-fn broken(error: &BrokenConnectionError) -> Answer {
-    // A server looks at the client's certificate after the client's part of the handshake.
+fn broken(error: &BrokenConnectionError) -> ConnectFailure {
+    // A server verifies the client certificate only after the client has finished its part of the
+    // handshake.
     if let Some(BrokenConnectionErrorKind::FrameHeaderParseError(
         FrameHeaderParseError::HeaderIoError(error),
     )) = error.downcast_ref()
         && let Some(refused) = tls(error)
     {
-        return Answer::Refused(refused);
+        return ConnectFailure::Refused(refused);
     }
-    Answer::Nonsense
+    ConnectFailure::ProtocolError
 }
 
-/// What a handshake failed of; none when it was something else.
+/// Classifies a TLS handshake error. Returns `None` for other errors.
 fn tls(error: &io::Error) -> Option<Refused> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     Some(match error {

@@ -1,11 +1,11 @@
-//! Projection rows as statements.
+//! Stores projection rows with CQL statements.
 //!
-//! There is a table for each shape of partition, not for each type of row. Each row is one cell,
-//! whose write time is its stamp. The rows of a frame under one partition key go as one unlogged
-//! batch: Cassandra makes one mutation of them, and any server one request. So a message costs
-//! three requests: the message and its change; head, last message and read cursor; the name it was
-//! sent under. Nothing is atomic across partition keys, nor need it be: a frame is projected again
-//! until all of it is there.
+//! There is one table per partition layout, not per row type. Each row is one cell, whose write
+//! timestamp is the row's stamp. A frame's rows with the same partition key are sent as one
+//! unlogged batch, which is a single request and, in Cassandra, a single mutation. A message
+//! therefore costs three requests: one for the message and its change; one for the head, last
+//! message and read cursor; and one for its `client_msg_id`. Writes are not atomic across partition
+//! keys and need not be, because a frame is projected again until all of its rows are stored.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -21,28 +21,28 @@ use wire::{ConversationId, RegionId, ShardId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::handle::{Handle, limit_value};
-use super::reach::Reach;
-use super::statements::{Shape, Statements};
+use super::routing::Routing;
+use super::statements::{RowStatements, Statements};
 use crate::contract::StoreError;
 use crate::rows::Rows;
 
-/// Requests of one frame that run at once.
-const WRITES_AT_ONCE: usize = 16;
-/// Bounds of a batch: far below what servers warn of.
+/// Maximum number of concurrent requests for one frame.
+const CONCURRENT_WRITES_MAX: usize = 16;
+/// Limits of a batch, far below the servers' warning thresholds.
 const BATCH_ROWS_MAX: usize = 64;
 const BATCH_BYTES_MAX: usize = 32 * 1024;
-/// Partitions over which the sends of one user to one conversation are spread: a bot may send for
-/// years.
+/// Number of partitions over which one user's sends to one conversation are spread, since a bot may
+/// send for years.
 const SENDER_PARTS: u64 = 16;
-/// Of these, so many are read at once.
-const PARTS_AT_ONCE: usize = 4;
+/// Number of those partitions that are read concurrently.
+const CONCURRENT_PARTS_MAX: usize = 4;
 
-/// Which of its parts a row of [`Partition::Sender`] lies in; 0 in the other shapes.
+/// Returns the sub-partition of a [`Partition::Sender`] row, or 0 for other partitions.
 fn part(partition: &Partition, key: &[u8]) -> i8 {
     match partition {
         Partition::Conversation(_) | Partition::Bucket(..) => 0,
         Partition::Sender(..) => {
-            i8::try_from(xxh3_64(key) % SENDER_PARTS).expect("a small remainder")
+            i8::try_from(xxh3_64(key) % SENDER_PARTS).expect("the remainder fits in an i8")
         }
     }
 }
@@ -52,21 +52,21 @@ fn blob(id: ConversationId) -> CqlValue {
 }
 
 fn kind_value(kind: Kind) -> CqlValue {
-    // The numbers of kinds stay far below the sign.
+    // Kind codes stay far below 128, so they are never negative.
     CqlValue::TinyInt(i8::from_be_bytes([kind.code()]))
 }
 
-/// Rows under one partition key.
+/// Rows with the same partition key.
 #[derive(Default)]
 struct Group<'a> {
-    /// One a row.
+    /// One statement per row.
     statements: Vec<&'a PreparedStatement>,
     rows: Vec<Vec<CqlValue>>,
     bytes: usize,
 }
 
 impl Statements {
-    fn shape(&self, partition: &Partition) -> &Shape {
+    fn shape(&self, partition: &Partition) -> &RowStatements {
         match partition {
             Partition::Conversation(_) => &self.by_conversation,
             Partition::Bucket(..) => &self.by_bucket,
@@ -76,7 +76,7 @@ impl Statements {
 }
 
 impl Handle {
-    /// The columns of a partition key.
+    /// Returns the column values of a partition key.
     fn partition_values(
         &self,
         partition: &Partition,
@@ -85,7 +85,7 @@ impl Handle {
         Ok(match partition {
             Partition::Conversation(id) => vec![blob(*id)],
             Partition::Bucket(id, n) => {
-                let n = i32::try_from(*n).map_err(|_| self.past_bounds(*n))?;
+                let n = i32::try_from(*n).map_err(|_| self.out_of_range(*n))?;
                 vec![blob(*id), CqlValue::Int(n)]
             }
             Partition::Sender(id, sender) => {
@@ -124,19 +124,21 @@ impl Handle {
         Ok(full)
     }
 
-    async fn write_group(&self, reach: &Reach, group: Group<'_>) -> Result<(), StoreError> {
+    async fn write_group(&self, routing: &Routing, group: Group<'_>) -> Result<(), StoreError> {
         if let ([statement], [row]) = (&group.statements[..], &group.rows[..]) {
-            return self.scylla.write(reach, self.bound(statement, row)?).await;
+            return self.scylla.write(routing, self.bound(statement, row)?).await;
         }
         let statements =
             group.statements.into_iter().cloned().map(BatchStatement::PreparedStatement).collect();
         let mut batch = Batch::new_with_statements(BatchType::Unlogged, statements);
-        batch.set_execution_profile_handle(Some(reach.profile.clone()));
+        batch.set_execution_profile_handle(Some(routing.profile.clone()));
         batch.set_is_idempotent(true);
-        self.scylla.repeat(reach, || Box::pin(self.scylla.session.batch(&batch, &group.rows))).await
+        self.scylla
+            .repeat(routing, || Box::pin(self.scylla.session.batch(&batch, &group.rows)))
+            .await
     }
 
-    /// The keys in one part of a [`Partition::Sender`].
+    /// Reads the keys in one sub-partition of a [`Partition::Sender`].
     async fn keys_of(
         &self,
         kind: Kind,
@@ -144,13 +146,13 @@ impl Handle {
         part: i8,
         limit: usize,
     ) -> Result<Vec<(Vec<u8>,)>, StoreError> {
-        let (reach, statements) = self.reach(sender.conversation().shard)?;
+        let (routing, statements) = self.routing(sender.conversation().shard)?;
         let mut values = self.partition_values(sender, part)?;
         values.extend([kind_value(kind), CqlValue::Int(limit_value(limit))]);
-        self.scylla.rows(&reach, self.bound(&statements.keys_of_sender, &values)?, limit).await
+        self.scylla.rows(&routing, self.bound(&statements.keys_of_sender, &values)?, limit).await
     }
 
-    /// Keys and values of the rows of a bucket between two keys, both inclusive.
+    /// Reads the keys and values of a bucket's rows between two inclusive keys.
     async fn keyed(
         &self,
         kind: Kind,
@@ -158,13 +160,13 @@ impl Handle {
         keys: [Vec<u8>; 2],
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, Vec<u8>)>, StoreError> {
-        let (reach, statements) = self.reach(bucket.conversation().shard)?;
+        let (routing, statements) = self.routing(bucket.conversation().shard)?;
         let mut values = self.partition_values(bucket, 0)?;
         values.push(kind_value(kind));
         values.extend(keys.map(CqlValue::Blob));
         values.push(CqlValue::Int(limit_value(limit)));
         let statement = self.bound(&statements.numbered, &values)?;
-        self.scylla.rows(&reach, statement, limit).await
+        self.scylla.rows(&routing, statement, limit).await
     }
 }
 
@@ -175,31 +177,31 @@ impl Rows for Handle {
     }
 
     async fn write_rows(&self, shard: ShardId, rows: Vec<StampedRow>) -> Result<(), StoreError> {
-        let (reach, statements) = self.reach(shard)?;
+        let (routing, statements) = self.routing(shard)?;
         let groups = self.group(statements, rows)?;
         let several = groups.len() > 1;
-        // A closure over borrowed groups would not be general enough for a future that is sent
-        // between threads.
+        // Collect the futures first: a closure over borrowed groups is not general enough for a
+        // `Send` future.
         let writes: Vec<_> =
-            groups.into_iter().map(|group| self.write_group(&reach, group)).collect();
+            groups.into_iter().map(|group| self.write_group(&routing, group)).collect();
         let written = futures_util::stream::iter(writes)
-            .buffer_unordered(WRITES_AT_ONCE)
+            .buffer_unordered(CONCURRENT_WRITES_MAX)
             .try_collect::<()>()
             .await;
         written.map_err(|error| match error {
-            // Others may have been written.
+            // Other groups may have been written.
             StoreError::Unavailable { .. } if several => StoreError::Unknown,
             error => error,
         })
     }
 
     async fn row(&self, id: &RowId) -> Result<Option<Bytes>, StoreError> {
-        let (reach, statements) = self.reach(id.partition.conversation().shard)?;
+        let (routing, statements) = self.routing(id.partition.conversation().shard)?;
         let key = id.key.to_bytes();
         let mut values = self.partition_values(&id.partition, part(&id.partition, &key))?;
         values.extend([kind_value(id.kind), CqlValue::Blob(key)]);
         let statement = self.bound(&statements.shape(&id.partition).row, &values)?;
-        let found: Option<(Vec<u8>,)> = self.scylla.row(&reach, statement).await?;
+        let found: Option<(Vec<u8>,)> = self.scylla.row(&routing, statement).await?;
         Ok(found.map(|(value,)| value.into()))
     }
 
@@ -208,13 +210,13 @@ impl Rows for Handle {
         id: ConversationId,
         kinds: &[Kind],
     ) -> Result<Vec<(Kind, Bytes)>, StoreError> {
-        let (reach, statements) = self.reach(id.shard)?;
+        let (routing, statements) = self.routing(id.shard)?;
         let kinds = CqlValue::List(kinds.iter().copied().map(kind_value).collect());
         let statement = self.bound(&statements.of_kinds, &vec![blob(id), kinds])?;
-        let found: Vec<(i8, Vec<u8>)> = self.scylla.rows(&reach, statement, usize::MAX).await?;
+        let found: Vec<(i8, Vec<u8>)> = self.scylla.rows(&routing, statement, usize::MAX).await?;
         let kind = |code: i8| {
             Kind::from_code(code.to_be_bytes()[0])
-                .ok_or_else(|| self.corrupt(format!("a row of kind {code}, which is not known")))
+                .ok_or_else(|| self.corrupt(format!("a row has unknown kind {code}")))
         };
         found.into_iter().map(|(code, value)| Ok((kind(code)?, value.into()))).collect()
     }
@@ -231,7 +233,7 @@ impl Rows for Handle {
         let number = |key: &[u8]| {
             let bytes = key
                 .try_into()
-                .map_err(|_| self.corrupt(format!("a {kind:?} row under a key that is none")))?;
+                .map_err(|_| self.corrupt(format!("a {kind:?} row has a malformed key")))?;
             Ok(u64::from_be_bytes(bytes))
         };
         found.into_iter().map(|(key, value)| Ok((number(&key)?, value.into()))).collect()
@@ -256,7 +258,7 @@ impl Rows for Handle {
     ) -> Result<Vec<Vec<u8>>, StoreError> {
         let parts = (0..).take(SENDER_PARTS as usize);
         let reads: Vec<_> = parts.map(|part| self.keys_of(kind, sender, part, limit)).collect();
-        let mut reads = futures_util::stream::iter(reads).buffer_unordered(PARTS_AT_ONCE);
+        let mut reads = futures_util::stream::iter(reads).buffer_unordered(CONCURRENT_PARTS_MAX);
         let mut keys = Vec::new();
         while keys.len() < limit
             && let Some(found) = reads.try_next().await?
@@ -267,25 +269,25 @@ impl Rows for Handle {
         Ok(keys)
     }
 
-    /// In the order of tokens, which is that of no key. (Of two with one token, once in 2^64, one
-    /// may be passed over.)
+    /// Scans in token order, which is unrelated to key order. If two conversations share a token
+    /// (probability 2^-64), one may be skipped.
     async fn scan(
         &self,
         shard: ShardId,
         after: Option<ConversationId>,
         limit: usize,
     ) -> Result<Vec<ConversationId>, StoreError> {
-        let (reach, statements) = self.reach(shard)?;
+        let (routing, statements) = self.routing(shard)?;
         let statement = match after {
             Some(after) => {
                 self.bound(&statements.scan_on, &(after.to_bytes(), limit_value(limit)))?
             }
             None => self.bound(&statements.scan, &(limit_value(limit),))?,
         };
-        let found: Vec<(Vec<u8>,)> = self.scylla.rows(&reach, statement, limit).await?;
+        let found: Vec<(Vec<u8>,)> = self.scylla.rows(&routing, statement, limit).await?;
         let id = |bytes: &[u8]| {
             ConversationId::from_bytes(bytes)
-                .map_err(|error| self.corrupt(format!("the key of a conversation: {error}")))
+                .map_err(|error| self.corrupt(format!("malformed conversation key: {error}")))
         };
         found.iter().map(|(key,)| id(key)).collect()
     }

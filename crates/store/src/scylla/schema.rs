@@ -1,12 +1,14 @@
-//! The keyspaces and tables of each zone, versioned; and whether the cluster is as Hearth needs it.
+//! The versioned keyspaces and tables of each zone, and checks that the cluster meets Hearth's
+//! requirements.
 //!
-//! Each zone has two keyspaces, whose replication names only the datacenters of the zone's regions:
-//! `ctl_N` is only ever written conditionally, `z_N` never is. Every statement may be repeated, and
-//! a version is recorded once all of its statements succeeded: the next `apply` finishes one that
-//! was cut off. Two at the same time disturb each other; the operator must avoid that.
+//! Each zone has two keyspaces, which are replicated only to the datacenters of the zone's regions.
+//! `ctl_N` is only written conditionally, and `z_N` never is. Every statement is idempotent, and a
+//! version is recorded once all of its statements have succeeded, so the next `apply` completes an
+//! interrupted one. Concurrent runs of `apply` interfere with each other, and the operator must
+//! avoid them.
 //!
-//! A row of a projection is one blob beside its key: one cell, so that of two writes either the one
-//! or the other stays, and never a part of each.
+//! A projection row stores its value in a single blob column. It is therefore one cell, and two
+//! conflicting writes can never be mixed.
 
 mod founding;
 mod replication;
@@ -25,77 +27,78 @@ use wire::ZoneId;
 use self::tables::TABLES;
 use super::{ScyllaOptions, datacenters};
 
-/// The first version of the schema whose tables and rows this program reads. (Version 1 had a table
-/// for each type of row.)
+/// The oldest schema version whose tables and rows this program can read. (Version 1 had one table
+/// per row type.)
 const FORMAT: i32 = 2;
 
-/// Reads ask one more replica after this time: a percentile climbs with the delay of a dead one.
+/// Reads query an additional replica after this time. It is fixed because a percentile would rise
+/// with the latency of a dead replica.
 const SPECULATIVE_RETRY: &str = "15ms";
 
-const OTHER_FORMAT_CURE: &str = "Give the new data a prefix of its own, or drop the zone's \
-                                keyspaces if nobody needs what they hold";
+const OTHER_FORMAT_FIX: &str = "Use a different prefix for the new data, or drop the zone's keyspaces if their data is no \
+ longer needed";
 
-/// The kind of server. The driver finds it out.
+/// The server implementation, as detected through the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
     /// Apache Cassandra 5.0 and later.
     Cassandra,
-    /// ScyllaDB. The conditional keyspace is made without tablets, which do not bear conditional
-    /// writes in every version.
+    /// ScyllaDB. The conditional keyspace is created without tablets, because not every version
+    /// supports conditional writes on tablets.
     Scylla,
 }
 
-/// A change to the schema of a zone.
+/// A schema migration for one zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
     pub zone: ZoneId,
-    /// The version it leads to.
+    /// The schema version after this step.
     pub version: i32,
-    /// In this order.
+    /// The statements, in execution order.
     pub statements: Vec<String>,
 }
 
-/// Something that is not as it must be.
+/// A problem with the schema or the cluster's configuration, and how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{what}: {cure}")]
-pub struct Wrong {
+#[error("{what}: {hint}")]
+pub struct SchemaIssue {
     pub what: String,
-    pub cure: String,
+    pub hint: String,
 }
 
-/// Why the schema could not be read or changed.
+/// An error from reading or changing the schema.
 #[derive(Debug, thiserror::Error)]
 pub enum SchemaError {
-    /// The cluster did not do it. A change may have happened; it may be made again.
-    #[error("the cluster did not answer: {statement}")]
+    /// The statement failed. A change may have taken effect, and it is safe to retry.
+    #[error("the cluster failed to execute: {statement}")]
     Cluster {
-        /// To this.
+        /// The failed statement.
         statement: String,
-        /// Why.
+        /// The driver's error.
         source: Box<ExecutionError>,
     },
-    /// The role that this process logs in as may not do it. Nothing was changed.
-    #[error("[store] user: it has not the permission: {why}. Needed for: {statement}")]
+    /// The configured role does not have the required permission. Nothing was changed.
+    #[error("[store] user: permission denied: {why}. Needed for: {statement}")]
     Forbidden {
-        /// This.
+        /// The rejected statement.
         statement: String,
-        /// In the cluster's words.
+        /// The cluster's error message.
         why: String,
     },
-    /// The zone holds data in a format that this program does not read. Nothing was changed.
+    /// The zone holds data in a format that this program cannot read. Nothing was changed.
     #[error(
-        "zone {} holds data of schema version {found}, and this program reads version {FORMAT} and \
-         later. {}",
-        zone.0, OTHER_FORMAT_CURE
+        "zone {} holds data of schema version {found}, but this program reads only version \
+         {FORMAT} and later. {}",
+        zone.0, OTHER_FORMAT_FIX
     )]
     OtherFormat { zone: ZoneId, found: i32 },
-    /// The cluster has no room for the copies that the configuration wants. Nothing was changed.
+    /// The cluster's datacenters cannot hold the configured replicas. Nothing was changed.
     #[error(transparent)]
-    Datacenters(Wrong),
-    /// The answer to a question about the schema has another form than Cassandra's and ScyllaDB's.
-    #[error("an answer that is none: {statement}")]
+    Datacenters(SchemaIssue),
+    /// A schema query returned a result in a format that neither Cassandra nor ScyllaDB uses.
+    #[error("unexpected result format for: {statement}")]
     Answer {
-        /// To this.
+        /// The query.
         statement: String,
     },
 }
@@ -107,14 +110,14 @@ pub struct Schema<'a> {
     pub(super) dialect: Dialect,
 }
 
-/// The names of a zone's keyspaces: conditional, plain.
+/// Returns the names of a zone's conditional and unconditional keyspaces, in that order.
 pub(super) fn keyspaces(options: &ScyllaOptions, zone: ZoneId) -> (String, String) {
-    // Unquoted names are folded to lower case by the servers.
+    // The servers convert unquoted names to lower case.
     let prefix = options.prefix.to_lowercase();
     (format!("{prefix}ctl_{}", zone.0), format!("{prefix}z_{}", zone.0))
 }
 
-/// Everything a zone needs from nothing on. Pure.
+/// Returns all steps that create a zone's schema from scratch. Performs no I/O.
 #[must_use]
 fn steps(options: &ScyllaOptions, dialect: Dialect, zone: ZoneId) -> Vec<Step> {
     let (ctl, z) = keyspaces(options, zone);
@@ -167,10 +170,11 @@ fn named(options: &ScyllaOptions, zone: ZoneId) -> BTreeSet<&str> {
 }
 
 impl Schema<'_> {
-    /// The steps that [`Schema::apply`] would take.
+    /// Returns the steps that [`Schema::apply`] would execute.
     ///
     /// # Errors
-    /// When the cluster does not say what there is, or has no room for the copies.
+    /// Fails if the current schema cannot be read, or if the cluster cannot hold the configured
+    /// replicas.
     pub async fn plan(&self) -> Result<Vec<Step>, SchemaError> {
         let there = datacenters::of(&self.session.get_cluster_state());
         let small = datacenters::too_small(self.options, &there, self.options.copies);
@@ -193,11 +197,11 @@ impl Schema<'_> {
         Ok(plan)
     }
 
-    /// Takes the missing steps and returns them. Not cancel safe: a dropped future leaves a part
-    /// done, and the next call does the rest.
+    /// Executes the missing steps and returns them. Not cancel safe: a dropped future leaves the
+    /// schema partly applied, and the next call completes it.
     ///
     /// # Errors
-    /// When the cluster does not do it.
+    /// Fails if the cluster does not execute a statement.
     pub async fn apply(&self) -> Result<Vec<Step>, SchemaError> {
         let plan = self.plan().await?;
         for step in &plan {
@@ -214,17 +218,18 @@ impl Schema<'_> {
         Ok(plan)
     }
 
-    /// Whether keyspaces, tables and servers are as they must be. Changes nothing.
+    /// Checks the keyspaces, tables and server settings, and returns the issues found. Changes
+    /// nothing.
     ///
     /// # Errors
-    /// When the cluster does not say how they are.
-    pub async fn check(&self) -> Result<Vec<Wrong>, SchemaError> {
+    /// Fails if the schema or the settings cannot be read.
+    pub async fn check(&self) -> Result<Vec<SchemaIssue>, SchemaError> {
         let there = datacenters::of(&self.session.get_cluster_state());
-        // All else would only follow from it.
+        // Any other issue would only be a consequence of this one.
         if let Some(wrong) = datacenters::unknown(self.options, &there) {
             return Ok(vec![wrong]);
         }
-        // A datacenter that has lost a server for good must not keep cores from starting.
+        // Cores must still start when a datacenter has permanently lost a server.
         let mut wrong = datacenters::too_small(self.options, &there, self.options.copies / 2 + 1);
         for (zone, _) in &self.options.zones {
             let (ctl, z) = keyspaces(self.options, *zone);
@@ -238,7 +243,7 @@ impl Schema<'_> {
         Ok(wrong)
     }
 
-    async fn check_tables(&self, zone: ZoneId) -> Result<Vec<Wrong>, SchemaError> {
+    async fn check_tables(&self, zone: ZoneId) -> Result<Vec<SchemaIssue>, SchemaError> {
         let (ctl, z) = keyspaces(self.options, zone);
         let mut there: BTreeMap<(String, String), (String, u64)> = BTreeMap::new();
         for keyspace in [&ctl, &z] {
@@ -257,14 +262,16 @@ impl Schema<'_> {
             let keyspace = if table.conditional { &ctl } else { &z };
             let name = format!("{keyspace}.{}", table.name);
             match there.get(&(keyspace.clone(), table.name.to_owned())) {
-                None => wrong.push(missing(format!("table {name} is not there"))),
-                // Servers print the fixed time as they like: 15ms, 15.0ms, 15.00ms.
-                Some((retry, _)) if !retry.to_lowercase().ends_with("ms") => wrong.push(Wrong {
-                    what: format!("table {name} has speculative_retry = '{retry}'"),
-                    cure: format!(
-                        "ALTER TABLE {name} WITH speculative_retry = '{SPECULATIVE_RETRY}'"
-                    ),
-                }),
+                None => wrong.push(missing(format!("table {name} does not exist"))),
+                // Servers format a fixed time differently: 15ms, 15.0ms, 15.00ms.
+                Some((retry, _)) if !retry.to_lowercase().ends_with("ms") => {
+                    wrong.push(SchemaIssue {
+                        what: format!("table {name} has speculative_retry = '{retry}'"),
+                        hint: format!(
+                            "ALTER TABLE {name} WITH speculative_retry = '{SPECULATIVE_RETRY}'"
+                        ),
+                    })
+                }
                 Some((_, kept)) => {
                     wrong.extend(table.check_kept(&name, *kept, self.options, zone));
                 }
@@ -272,9 +279,9 @@ impl Schema<'_> {
         }
         let versions = self.versions(zone).await?;
         if let Some(found) = other_format(&versions) {
-            wrong.push(Wrong {
+            wrong.push(SchemaIssue {
                 what: format!("zone {} holds data of schema version {found}", zone.0),
-                cure: OTHER_FORMAT_CURE.into(),
+                hint: OTHER_FORMAT_FIX.into(),
             });
         }
         let newest = steps(self.options, self.dialect, zone).last().map_or(0, |step| step.version);
@@ -285,8 +292,8 @@ impl Schema<'_> {
         Ok(wrong)
     }
 
-    /// Settings that would lose what was acknowledged, or make it slow, server by server.
-    async fn check_servers(&self) -> Result<Vec<Wrong>, SchemaError> {
+    /// Checks each server for settings that could lose acknowledged writes or slow them down.
+    async fn check_servers(&self) -> Result<Vec<SchemaIssue>, SchemaError> {
         let state = self.session.get_cluster_state();
         let mut wrong = Vec::new();
         for node in state.get_nodes_info().iter().filter(|node| node.is_connected()) {
@@ -360,36 +367,39 @@ fn check_settings(
     dialect: Dialect,
     server: &str,
     settings: &BTreeMap<String, Option<String>>,
-) -> Vec<Wrong> {
+) -> Vec<SchemaIssue> {
     let value = |name: &str| {
         settings.get(name).and_then(Option::as_deref).map(|value| value.trim_matches('"'))
     };
     let mut wrong = Vec::new();
     match value("commitlog_sync") {
         None | Some("batch" | "group") => {}
-        Some(other) => wrong.push(Wrong {
-            what: format!("server {server} has commitlog_sync: {other}: it confirms what it has not yet on disk"),
-            cure: "set commitlog_sync: batch and restart it".into(),
+        Some(other) => wrong.push(SchemaIssue {
+            what: format!(
+                "server {server} has commitlog_sync: {other}: it confirms writes before they \
+             are on disk"
+            ),
+            hint: "set commitlog_sync: batch and restart the server".into(),
         }),
     }
     if dialect == Dialect::Cassandra && value("paxos_variant") == Some("v1") {
-        wrong.push(Wrong {
+        wrong.push(SchemaIssue {
             what: format!(
                 "server {server} has paxos_variant: v1: claims need twice the round trips"
             ),
-            cure: "set paxos_variant: v2 on all servers".into(),
+            hint: "set paxos_variant: v2 on all servers".into(),
         });
     }
     wrong
 }
 
-/// A recorded version that is older than what this program reads.
+/// Returns the oldest recorded version if it is older than this program can read.
 fn other_format(versions: &BTreeSet<i32>) -> Option<i32> {
     versions.first().copied().filter(|version| *version < FORMAT)
 }
 
-fn missing(what: String) -> Wrong {
-    Wrong { what, cure: "apply the schema".into() }
+fn missing(what: String) -> SchemaIssue {
+    SchemaIssue { what, hint: "apply the schema".into() }
 }
 
 fn cluster(statement: &str, source: ExecutionError) -> SchemaError {
@@ -416,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn a_zone_names_its_own_datacenters_and_no_other() {
+    fn a_zone_is_replicated_only_to_its_own_datacenters() {
         for dialect in [Dialect::Cassandra, Dialect::Scylla] {
             let steps = steps(&options(), dialect, ZoneId(1));
             let keyspaces: Vec<_> =
@@ -433,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_forgets_its_rows_when_the_world_says_so() {
+    fn the_log_ttl_follows_the_configured_retention() {
         let mut options = options();
         let ttl = |options: &ScyllaOptions| {
             let statements = steps(options, Dialect::Cassandra, ZoneId(1)).remove(0).statements;
@@ -452,8 +462,8 @@ mod tests {
     }
 
     #[test]
-    fn data_of_an_older_format_is_refused() {
-        assert_eq!(other_format(&BTreeSet::new()), None, "nothing there yet");
+    fn data_of_an_older_format_is_rejected() {
+        assert_eq!(other_format(&BTreeSet::new()), None, "no schema yet");
         assert_eq!(other_format(&BTreeSet::from([FORMAT, FORMAT + 1])), None);
         assert_eq!(other_format(&BTreeSet::from([1])), Some(1));
         let refused = SchemaError::OtherFormat { zone: ZoneId(4), found: 1 }.to_string();
@@ -461,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn every_statement_may_be_made_again_and_every_table_reads_on_after_a_fixed_time() {
+    fn every_statement_is_idempotent_and_every_table_has_a_fixed_speculative_retry() {
         for step in steps(&options(), Dialect::Cassandra, ZoneId(1)) {
             for statement in step.statements {
                 assert!(statement.contains(" IF NOT EXISTS "), "{statement}");
@@ -473,7 +483,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_confirms_before_it_has_synced_is_found() {
+    fn a_server_that_confirms_before_syncing_is_reported() {
         let settings = |sync: &str| {
             let pairs = [("commitlog_sync", sync), ("paxos_variant", "v1")];
             pairs

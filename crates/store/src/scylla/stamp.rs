@@ -1,25 +1,26 @@
-//! A [`Position`] as the write time of a cell.
+//! Encodes a [`Position`] as the write timestamp of a cell.
 //!
-//! Of two writes of one cell the servers keep the one with the later write time, and of two with
-//! the same the greater bytes: what the contract asks of stamps. So the write time is the position
-//! itself, epoch above slot. It counts no time, and all of it lies below 0: ScyllaDB refuses times
-//! that lie days ahead, and a write that somebody makes by hand, at the time of day, is later than
-//! any of ours and is seen at once.
+//! When a cell is written twice, the servers keep the write with the later timestamp, or the one
+//! with the greater bytes if the timestamps are equal. That is the rule that the contract requires
+//! for stamps, so the timestamp is the position itself, with the epoch in the high bits and the
+//! slot in the low bits. These timestamps are unrelated to real time and are all negative. ScyllaDB
+//! rejects timestamps that lie days in the future, and a manual write with a wall-clock timestamp
+//! overrides all of ours and is visible immediately.
 //!
-//! A table either has such write times in all of its writes or in none.
+//! A table uses these timestamps either for all of its writes or for none.
 
 use wire::Position;
 
-/// Slots of a shard: a thousand frames a second for 34 years.
+/// Bits for the slot: enough for a thousand frames per second for 34 years.
 const SLOT_BITS: u32 = 40;
-/// Epochs as clients see them; those of a shard, for what never moved: one every five minutes for
-/// 39 years. What moves adds them up, up to
-/// [`EPOCH_TO_MOVE_MAX`](conversation::moving::EPOCH_TO_MOVE_MAX).
+/// Bits for the epoch as clients see it: enough for a new epoch every five minutes for 39 years.
+/// For a conversation that never moved, this is the shard's epoch. Moves add up the epochs of the
+/// shards, up to [`EPOCH_TO_MOVE_MAX`](conversation::moving::EPOCH_TO_MOVE_MAX).
 const EPOCH_BITS: u32 = 22;
-/// Well above the least number there is, which the servers use as "never".
+/// The lowest timestamp. It is well above `i64::MIN`, which the servers use for "no timestamp".
 const ORIGIN: i64 = -(1 << (SLOT_BITS + EPOCH_BITS));
 
-/// None: past the bounds.
+/// Returns the write timestamp for a position, or `None` if the position is out of range.
 pub(super) fn write_time(at: Position) -> Option<i64> {
     let (epoch, slot) = (at.epoch.0, at.slot.0);
     if epoch >> EPOCH_BITS != 0 || slot >> SLOT_BITS != 0 {
@@ -40,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn write_times_lie_between_never_and_zero_and_end_at_their_bounds() {
+    fn write_timestamps_are_negative_and_reject_out_of_range_positions() {
         assert!(write_time(at(0, 0)).unwrap() > i64::MIN + 1);
         assert_eq!(write_time(at((1 << EPOCH_BITS) - 1, (1 << SLOT_BITS) - 1)), Some(-1));
         assert_eq!(write_time(at(1 << EPOCH_BITS, 0)), None);
@@ -49,7 +50,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn write_times_order_as_positions_do(
+        fn write_timestamps_preserve_the_order_of_positions(
             a in (0..1u64 << EPOCH_BITS, 0..1u64 << SLOT_BITS), b in (0..1u64 << EPOCH_BITS, 0..1u64 << SLOT_BITS),
         ) {
             let (a, b) = (at(a.0, a.1), at(b.0, b.1));

@@ -1,4 +1,4 @@
-//! Every statement there is, prepared once for each zone.
+//! All CQL statements of the store, prepared once per zone.
 
 use scylla::client::session::Session;
 use scylla::errors::PrepareError;
@@ -8,16 +8,17 @@ use wire::ZoneId;
 use super::ScyllaOptions;
 use super::schema::keyspaces;
 
-/// Rows of a page, by how large they may be: some MiB at most.
+/// Page sizes in rows, chosen by the maximum row size so that a page is at most a few MiB.
 const LARGE_ROWS: i32 = 64;
 const MEDIUM_ROWS: i32 = 256;
 const SMALL_ROWS: i32 = 1_000;
 
-/// The key of a shard.
+/// The `WHERE` clause that selects a shard.
 const SHARD: &str = "home = ? AND class = ? AND n = ?";
 const PART_OF_SENDER: &str = "conv = ? AND sender = ? AND part = ? AND kind = ? LIMIT ?";
 
-/// Of one zone. Writes take what is written first (write time, then value), then the key.
+/// The prepared statements of one zone. Writes bind the timestamp first, then the value, then the
+/// key.
 pub(super) struct Statements {
     pub(super) control: Control,
     pub(super) write_fence: PreparedStatement,
@@ -28,22 +29,22 @@ pub(super) struct Statements {
     pub(super) mark: PreparedStatement,
     pub(super) write_fresh_as_of: PreparedStatement,
     pub(super) fresh_as_of: PreparedStatement,
-    pub(super) by_conversation: Shape,
-    pub(super) by_bucket: Shape,
-    pub(super) by_sender: Shape,
-    /// Rows of [`Statements::by_conversation`] of some kinds.
+    pub(super) by_conversation: RowStatements,
+    pub(super) by_bucket: RowStatements,
+    pub(super) by_sender: RowStatements,
+    /// Selects the rows of the given kinds from [`Statements::by_conversation`].
     pub(super) of_kinds: PreparedStatement,
-    /// Rows of [`Statements::by_bucket`] in a range.
+    /// Selects a key range from [`Statements::by_bucket`].
     pub(super) numbered: PreparedStatement,
-    /// Keys of one part of [`Statements::by_sender`].
+    /// Selects the keys of one sub-partition from [`Statements::by_sender`].
     pub(super) keys_of_sender: PreparedStatement,
-    /// All conversations.
+    /// Selects all conversations.
     pub(super) scan: PreparedStatement,
     pub(super) scan_on: PreparedStatement,
 }
 
-/// Of the rows of a projection that lie in one shape of partition.
-pub(super) struct Shape {
+/// The statements for the projection rows of one partition layout.
+pub(super) struct RowStatements {
     pub(super) write: PreparedStatement,
     pub(super) row: PreparedStatement,
 }
@@ -61,7 +62,7 @@ impl Statements {
             Ok::<_, PrepareError>(prepared)
         };
         let one = async |text: String| paged(text, SMALL_ROWS).await;
-        // One cell of a row, under a write time.
+        // Writes one cell with an explicit timestamp.
         let put = async |table: &str, column: &str, key: &str| {
             one(format!("UPDATE {z}.{table} USING TIMESTAMP ? SET {column} = ? WHERE {key}")).await
         };
@@ -72,7 +73,7 @@ impl Statements {
         let shape = async |table: &str, partition: &str| {
             let key = format!("{partition} AND kind = ? AND key = ?");
             let (write, row) = (put(table, "value", &key).await?, get(table, "value", &key).await?);
-            Ok::<_, PrepareError>(Shape { write, row })
+            Ok::<_, PrepareError>(RowStatements { write, row })
         };
         let mark = format!("{SHARD} AND kind = ? AND id = ?");
         let fresh = format!("{SHARD} AND region = ?");
@@ -118,7 +119,7 @@ impl Statements {
     }
 }
 
-/// Those of the keyspace that is written conditionally only.
+/// The statements for the keyspace that is only written conditionally.
 pub(super) struct Control {
     pub(super) lease: PreparedStatement,
     pub(super) claim_first: PreparedStatement,

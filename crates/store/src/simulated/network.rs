@@ -1,13 +1,14 @@
-//! The ways between the replicas, and what happens on them.
+//! The simulated network between the replicas, with its faults.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt};
+use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::oneshot;
@@ -15,9 +16,9 @@ use tokio::time::{sleep, timeout};
 use wire::{RegionId, ZoneId};
 
 use super::replica::Replica;
-use super::{Crash, SimulatedOptions, Trouble, Weather};
+use super::{Crash, FaultProfile, ReplicaFaults, SimulatedOptions};
 use crate::cell::{Stored, Table};
-use crate::quorum::{Asking, ReplicaError, Replicas, Scan, Sync, Write};
+use crate::quorum::{ReadStrategy, ReplicaError, Replicas, Scan, Sync, Write};
 
 pub(super) struct Network {
     zones: HashMap<ZoneId, Arc<[RegionId]>>,
@@ -27,13 +28,13 @@ pub(super) struct Network {
 
 struct World {
     random: StdRng,
-    weather: Weather,
+    fault_profile: FaultProfile,
     replicas: BTreeMap<RegionId, Replica>,
-    /// Directions in which nothing passes.
+    /// The directions in which all messages are dropped.
     cuts: BTreeSet<(RegionId, RegionId)>,
-    /// What the weather's delay is replaced by.
+    /// Fixed delays that override the fault profile.
     delays: BTreeMap<(RegionId, RegionId), Duration>,
-    troubles: BTreeMap<RegionId, Trouble>,
+    replica_faults: BTreeMap<RegionId, ReplicaFaults>,
 }
 
 impl World {
@@ -45,29 +46,30 @@ impl World {
         self.cuts.contains(&(a, b))
     }
 
-    /// How long a message takes; none: for ever.
+    /// Samples the delay of a message. Returns `None` if the message is lost.
     fn passage(&mut self, from: RegionId, to: RegionId) -> Option<Duration> {
         if from == to {
             return Some(Duration::ZERO);
         }
-        let lost = self.weather.lost > 0.0 && self.random.random_bool(self.weather.lost);
-        let drawn = self.draw(&self.weather.delay.clone());
+        let lost =
+            self.fault_profile.lost > 0.0 && self.random.random_bool(self.fault_profile.lost);
+        let drawn = self.draw(&self.fault_profile.delay.clone());
         let delay = self.delays.get(&(from, to)).copied().unwrap_or(drawn);
         (!lost && !self.is_cut(from, to)).then_some(delay)
     }
 
-    /// How much later than usual a write comes. None: it never does.
+    /// Samples the additional delay of a write. Returns `None` if the write is lost.
     fn lateness(&mut self, from: RegionId, to: RegionId) -> Option<Duration> {
         let mut drawn = |share: f64| share > 0.0 && self.random.random_bool(share.min(1.0));
         let mut late = None;
-        if let Some(trouble) = self.troubles.get(&to) {
-            if drawn(trouble.lost) {
+        if let Some(faults) = self.replica_faults.get(&to) {
+            if drawn(faults.lost) {
                 return None;
             }
-            late = drawn(trouble.late).then_some(trouble.late_by);
+            late = drawn(faults.late).then_some(faults.late_by);
         }
-        if late.is_none() && from != to && drawn(self.weather.late) {
-            let late_by = self.weather.late_by.clone();
+        if late.is_none() && from != to && drawn(self.fault_profile.late) {
+            let late_by = self.fault_profile.late_by.clone();
             late = Some(self.draw(&late_by));
         }
         Some(late.unwrap_or(Duration::ZERO))
@@ -83,11 +85,11 @@ impl Network {
         let up = |region: &RegionId| (*region, Replica::empty());
         let world = World {
             random: StdRng::seed_from_u64(options.seed),
-            weather: options.weather,
+            fault_profile: options.fault_profile,
             replicas: options.regions.iter().map(up).collect(),
             cuts: BTreeSet::new(),
             delays: BTreeMap::new(),
-            troubles: BTreeMap::new(),
+            replica_faults: BTreeMap::new(),
         };
         let zones =
             options.zones.into_iter().map(|(zone, regions)| (zone, regions.into())).collect();
@@ -95,11 +97,11 @@ impl Network {
     }
 
     fn world(&self) -> MutexGuard<'_, World> {
-        self.world.lock().unwrap_or_else(PoisonError::into_inner)
+        self.world.lock()
     }
 
-    pub(super) fn set_weather(&self, weather: Weather) {
-        self.world().weather = weather;
+    pub(super) fn set_fault_profile(&self, fault_profile: FaultProfile) {
+        self.world().fault_profile = fault_profile;
     }
 
     pub(super) fn set_cut(&self, from: RegionId, to: RegionId, cut: bool) {
@@ -114,8 +116,8 @@ impl Network {
         self.world().delays.insert((from, to), delay);
     }
 
-    pub(super) fn set_trouble(&self, region: RegionId, trouble: Trouble) {
-        self.world().troubles.insert(region, trouble);
+    pub(super) fn set_replica_faults(&self, region: RegionId, faults: ReplicaFaults) {
+        self.world().replica_faults.insert(region, faults);
     }
 
     pub(super) fn crash(&self, region: RegionId, crash: Crash) {
@@ -159,7 +161,8 @@ impl Network {
             .collect()
     }
 
-    /// The log rows under these keys that are on disk anywhere, or were until they were trimmed.
+    /// Returns the log rows in this key range that are on disk in any region, including trimmed
+    /// ones.
     pub(super) fn log_ever(&self, from: &[u8], to: &[u8]) -> BTreeMap<Bytes, Stored> {
         let world = self.world();
         world.replicas.values().flat_map(|replica| replica.log_ever(from, to)).collect()
@@ -177,22 +180,24 @@ impl Network {
         self.world().replicas.get(&region).is_some_and(|replica| replica.holds(needle))
     }
 
-    /// A message travels. None: it never arrives.
+    /// Waits for the delivery of a message. Returns `None` if the message is lost.
     async fn travel(&self, from: RegionId, to: RegionId, extra: Duration) -> Option<()> {
         let delay = self.world().passage(from, to)?;
         sleep(delay + extra).await;
         (!self.world().is_cut(from, to)).then_some(())
     }
 
-    /// A write from its sender to the confirmation. None: nobody will ever hear of it.
+    /// Delivers a write and its confirmation. Returns `None` if the sender never receives a
+    /// confirmation.
     async fn carry(&self, from: RegionId, to: RegionId, write: &Write) -> Option<()> {
         let late = self.world().lateness(from, to)?;
         self.travel(from, to, late).await?;
         let (incarnation, upto, takes) = {
             let mut world = self.world();
-            let takes = world.weather.sync.clone();
+            let takes = world.fault_profile.sync.clone();
             let takes = world.draw(&takes);
-            let takes = world.troubles.get(&to).and_then(|trouble| trouble.sync).unwrap_or(takes);
+            let takes =
+                world.replica_faults.get(&to).and_then(|faults| faults.sync).unwrap_or(takes);
             let replica = world.up(to)?;
             replica.write(&write.cells);
             (replica.incarnation, replica.unsynced(), takes)
@@ -200,20 +205,21 @@ impl Network {
         if self.sync_all || matches!(write.sync, Sync::Disk(_)) {
             sleep(takes).await;
             let mut world = self.world();
-            // Syncs that ended meanwhile have taken some of them; syncing more is no harm.
+            // Concurrent syncs may have covered some of these cells already. Syncing more cells is
+            // harmless.
             world.up(to).filter(|replica| replica.incarnation == incarnation)?.sync(upto);
         }
         self.travel(to, from, Duration::ZERO).await
     }
 
-    /// A question and its answer.
+    /// Delivers a read request and its response.
     async fn ask<T>(
         &self,
         from: RegionId,
         to: RegionId,
         answer: impl FnOnce(&Replica) -> Result<T, ReplicaError> + Send,
     ) -> Result<T, ReplicaError> {
-        let statement_timeout = self.world().weather.statement_timeout;
+        let statement_timeout = self.world().fault_profile.statement_timeout;
         let work = async {
             self.travel(from, to, Duration::ZERO).await?;
             let answer = answer(self.world().up(to)?);
@@ -222,7 +228,7 @@ impl Network {
         };
         match timeout(statement_timeout, work).await {
             Ok(Some(answer)) => answer,
-            // The silence of a lost message ends when statement_timeout does.
+            // The sender only notices a lost message through the statement timeout.
             Ok(None) => {
                 sleep(statement_timeout).await;
                 Err(ReplicaError::Gone)
@@ -243,7 +249,7 @@ impl Replicas for Arc<Network> {
     }
 
     fn is_reachable(&self, _from: RegionId, _to: RegionId) -> bool {
-        // Nobody can know.
+        // A sender cannot know in advance whether a message will arrive.
         true
     }
 
@@ -251,8 +257,8 @@ impl Replicas for Arc<Network> {
         if from == to { Duration::ZERO } else { Duration::from_nanos(1) }
     }
 
-    fn asking(&self) -> Asking {
-        Asking::All
+    fn read_strategy(&self) -> ReadStrategy {
+        ReadStrategy::All
     }
 
     fn write(
@@ -262,7 +268,7 @@ impl Replicas for Arc<Network> {
         write: &Arc<Write>,
     ) -> BoxFuture<'static, Result<(), ReplicaError>> {
         let (network, write) = (Arc::clone(self), Arc::clone(write));
-        let statement_timeout = self.world().weather.statement_timeout;
+        let statement_timeout = self.world().fault_profile.statement_timeout;
         let (confirm, confirmed) = oneshot::channel();
         tokio::spawn(async move {
             if network.carry(from, to, &write).await.is_some() {

@@ -1,4 +1,4 @@
-//! One replica: what can be read, what is synced, and what is not yet.
+//! One simulated replica, with its readable, synced and unsynced data.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::trimmed::Trimmed;
 
 type Cells = BTreeMap<(Table, Bytes), Bytes>;
 
-/// Cells, of each key the one that wins, without the rows of trimmed logs.
+/// The winning cell of each key, excluding trimmed log rows.
 #[derive(Clone, Debug, Default)]
 struct Rows {
     cells: Cells,
@@ -21,15 +21,15 @@ struct Rows {
 #[derive(Debug, Default)]
 pub(super) struct Replica {
     pub(super) is_up: bool,
-    /// Grows with every crash: a sync that was begun before it ends nowhere.
+    /// Incremented on every crash, so that a sync started before the crash has no effect.
     pub(super) incarnation: u64,
-    /// As read.
+    /// The data visible to reads.
     rows: Rows,
-    /// As a crash of the machine leaves it, at least.
+    /// The data that is guaranteed to survive a machine crash.
     synced: Rows,
-    /// Written since, in order.
+    /// The cells written since the last sync, in order.
     unsynced: Vec<Cell>,
-    /// Trimmed log rows that were synced: for those who check a run.
+    /// Synced log rows that have been trimmed, retained for the checker.
     dropped: Cells,
 }
 
@@ -45,19 +45,19 @@ impl Replica {
         }
     }
 
-    /// How much there is to sync now.
+    /// Returns the number of unsynced cells.
     pub(super) fn unsynced(&self) -> usize {
         self.unsynced.len()
     }
 
-    /// The first `count` unsynced cells are on disk.
+    /// Syncs the first `count` unsynced cells.
     pub(super) fn sync(&mut self, count: usize) {
         for cell in self.unsynced.drain(..count.min(self.unsynced.len())) {
             self.dropped.extend(self.synced.put(&cell));
         }
     }
 
-    /// What remains of the unsynced cells: the first `kept`.
+    /// Crashes the replica, keeping only the first `kept` unsynced cells.
     pub(super) fn crash(&mut self, kept: usize) {
         self.is_up = false;
         self.incarnation += 1;
@@ -80,7 +80,7 @@ impl Replica {
         rows.map(|((_, key), value)| Ok((key.clone(), unseal(key, value)?))).collect()
     }
 
-    /// All cells of a zone.
+    /// Returns all cells of a zone.
     pub(super) fn cells(&self, zone: ZoneId) -> Vec<Cell> {
         let rows = self.rows.cells.iter().filter(|((_, key), _)| zone_of(key) == Some(zone));
         rows.map(|((table, key), value)| Cell {
@@ -91,27 +91,27 @@ impl Replica {
         .collect()
     }
 
-    /// Takes what is missing here. Returns how many cells that were.
+    /// Writes those of the cells that this replica is missing. Returns their number.
     pub(super) fn take(&mut self, cells: Vec<Cell>) -> usize {
         let missing: Vec<Cell> = cells.into_iter().filter(|cell| self.rows.takes(cell)).collect();
         self.write(&missing);
         missing.len()
     }
 
-    /// Whether this cell is on disk, or was until its log was trimmed.
+    /// Returns whether this cell is on disk, or was until its log was trimmed.
     pub(super) fn has_synced(&self, table: Table, key: &Bytes) -> bool {
         let key = (table, key.clone());
         self.synced.cells.contains_key(&key) || self.dropped.contains_key(&key)
     }
 
-    /// All log rows that can be read, or could be until they were trimmed.
+    /// Returns all readable log rows, and those that have been trimmed.
     pub(super) fn log(&self) -> impl Iterator<Item = Stored> {
         let cells = self.dropped.iter().chain(&self.synced.cells).chain(&self.rows.cells);
         let rows = cells.filter(|((table, _), _)| *table == Table::Log);
         rows.filter_map(|((_, key), value)| unseal(key, value).ok())
     }
 
-    /// All log rows under these keys that are on disk, or were until their log was trimmed.
+    /// Returns the log rows in this key range that are on disk, and those that have been trimmed.
     pub(super) fn log_ever(&self, from: &[u8], to: &[u8]) -> impl Iterator<Item = (Bytes, Stored)> {
         let key = |key: &[u8]| (Table::Log, Bytes::copy_from_slice(key));
         let range = key(from)..key(to);
@@ -127,7 +127,7 @@ impl Replica {
 }
 
 impl Rows {
-    /// Keeps the cell if it wins. Returns the rows that are gone when it trims a log.
+    /// Stores the cell if it wins the merge. If the cell trims a log, returns the removed rows.
     fn put(&mut self, cell: &Cell) -> Cells {
         if self.takes(cell) {
             self.cells.insert((cell.table, cell.key.clone()), cell.value.clone());

@@ -1,10 +1,10 @@
-//! Processes that are killed and files that are damaged: what was acknowledged is there, or the
-//! store says why not.
+//! Kills processes and damages files. Either all acknowledged data survives, or the store reports
+//! the loss.
 //!
-//! The child is this test binary, started again with `HEARTH_CRASH_CHILD`: it appends under load
-//! and says on stdout what was acknowledged. `HEARTH_CRASH_ROUNDS` and `HEARTH_DAMAGE_ROUNDS` make
-//! the tests longer, `HEARTH_DAMAGE_ROWS` (over 1,000) lets the damaged stores have more than one
-//! journal; `HEARTH_SEED` repeats a run.
+//! The child process is this test binary, started with `HEARTH_CRASH_CHILD`. It appends under load
+//! and prints each acknowledgement to stdout. `HEARTH_CRASH_ROUNDS` and `HEARTH_DAMAGE_ROUNDS` make
+//! the tests longer. With `HEARTH_DAMAGE_ROWS` above 1,000, the damaged stores have more than one
+//! journal. `HEARTH_SEED` reproduces a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Write};
@@ -22,10 +22,10 @@ use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
 const NAMES: [&str; 3] = ["one", "two", "three"];
 const WRITERS: u16 = 16;
-/// The logs are trimmed while they are written, and keep at least so many rows.
+/// Minimum number of rows kept when the logs are trimmed during the load.
 const KEPT_ROWS: u64 = 32;
 
-/// A world of one region with class region, or of three with class multi-region.
+/// Returns options for one region (single-region durability) or three (multi-region durability).
 fn options(dir: &Path, regions: usize) -> EmbeddedOptions {
     let all: Vec<(RegionId, String)> = (1..)
         .map(RegionId)
@@ -33,7 +33,8 @@ fn options(dir: &Path, regions: usize) -> EmbeddedOptions {
         .take(regions)
         .collect();
     let ids = all.iter().map(|(id, _)| *id).collect();
-    // Small, so that tables are written and journals end and vanish while the processes are killed.
+    // Small, so that memtable flushes and journal rotations happen while the processes are being
+    // killed.
     let memtable_bytes = 128 * 1024;
     EmbeddedOptions { memtable_bytes, ..EmbeddedOptions::new(dir, all, vec![(ZoneId(1), ids)]) }
 }
@@ -47,7 +48,7 @@ fn at(slot: u64) -> Position {
     Position { epoch: Epoch(1), slot: Slot(slot) }
 }
 
-/// Different in every row, and long enough to spread over blocks.
+/// Returns a frame that is unique to the row and may be long enough to span several blocks.
 fn frame(n: u16, slot: u64) -> Bytes {
     let mut random = StdRng::seed_from_u64(u64::from(n) << 48 | slot);
     let mut bytes = format!("frame {n} {slot} ").into_bytes();
@@ -75,23 +76,23 @@ fn runtime() -> tokio::runtime::Runtime {
 /// The next slot of every shard.
 type Heads = BTreeMap<u16, u64>;
 
-/// Appends to every shard from its head on, until the end of the world or `count` rows each.
+/// Appends `count` rows to every shard, starting at its head.
 async fn load(
     store: Arc<dyn Store>,
     regions: usize,
     heads: &Heads,
     count: u64,
-    says: impl Fn(u16, u64) + Clone + Send + Sync + 'static,
+    on_ack: impl Fn(u16, u64) + Clone + Send + Sync + 'static,
 ) {
     let writers = (0..WRITERS).map(|n| {
-        let (store, says, shard) = (Arc::clone(&store), says.clone(), shard(regions, n));
+        let (store, on_ack, shard) = (Arc::clone(&store), on_ack.clone(), shard(regions, n));
         let first = heads.get(&n).copied().unwrap_or(0);
         tokio::spawn(async move {
             for slot in first..first.saturating_add(count) {
                 store.append(shard, at(slot), frame(n, slot)).await.unwrap();
-                says(n, slot);
+                on_ack(n, slot);
                 if slot.is_multiple_of(7) {
-                    // What waits for no disk rides along.
+                    // Mix in writes that are not synced.
                     store.write_mark(shard, &Mark::Committed, at(slot)).await.unwrap();
                 }
                 if slot.is_multiple_of(16) && slot > KEPT_ROWS {
@@ -105,7 +106,7 @@ async fn load(
     }
 }
 
-/// What the children run; without one, nothing.
+/// The entry point of the child process. Does nothing in a normal test run.
 #[test]
 fn the_child_appends_until_it_is_killed() {
     let Ok(dir) = std::env::var("HEARTH_CRASH_CHILD") else { return };
@@ -114,10 +115,10 @@ fn the_child_appends_until_it_is_killed() {
     runtime().block_on(async {
         let (embedded, report) = Embedded::open(options(Path::new(&dir), regions)).unwrap();
         println!("\nopened {}", report.to_string().trim_end().replace('\n', "; "));
-        // One write each: whole lines or, at the very end, a part of one.
-        let says =
+        // One write per line, so only the very last line can be incomplete.
+        let on_ack =
             |n, slot| std::io::stdout().write_all(format!("ack {n} {slot}\n").as_bytes()).unwrap();
-        load(embedded.store(RegionId(1)), regions, &heads, u64::MAX, says).await;
+        load(embedded.store(RegionId(1)), regions, &heads, u64::MAX, on_ack).await;
     });
 }
 
@@ -138,7 +139,7 @@ fn spawn(dir: &Path, regions: usize, heads: &Heads) -> Child {
     let stdout = BufReader::new(process.stdout.take().unwrap());
     let (send, lines) = std::sync::mpsc::sync_channel(1024);
     std::thread::spawn(move || {
-        // A line without its end was not said.
+        // An incomplete line does not count as an acknowledgement.
         for line in stdout.split(b'\n').map_while(Result::ok) {
             if send.send(String::from_utf8_lossy(&line).into_owned()).is_err() {
                 return;
@@ -149,14 +150,17 @@ fn spawn(dir: &Path, regions: usize, heads: &Heads) -> Child {
 }
 
 impl Child {
-    /// Lets it acknowledge at least `rows`, then a little more, kills it, and returns all that it
-    /// acknowledged.
+    /// Waits until the child has acknowledged at least `rows` rows and `more` has passed, kills it,
+    /// and returns all of its acknowledgements.
     fn kill_after(mut self, rows: usize, more: Duration) -> Vec<(u16, u64)> {
         let mut acknowledged = Vec::new();
         let mut kill_at = None;
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
-            assert!(Instant::now() < deadline, "the child says nothing");
+            assert!(
+                Instant::now() < deadline,
+                "timed out waiting for the child's acknowledgements"
+            );
             if kill_at.is_some_and(|at| Instant::now() >= at) {
                 self.process.kill().unwrap();
                 self.process.wait().unwrap();
@@ -178,8 +182,8 @@ fn parse(line: &str) -> Option<(u16, u64)> {
     Some((words.next()?.parse().ok()?, words.next()?.parse().ok()?))
 }
 
-/// Everything that was acknowledged and not trimmed is there and is what was written. Returns the
-/// heads.
+/// Checks that every acknowledged, untrimmed row exists with the content that was written. Returns
+/// the heads.
 async fn check(
     store: &Arc<dyn Store>,
     regions: usize,
@@ -192,14 +196,14 @@ async fn check(
             .await
             .map_err(|error| error.to_string())?;
         if let Some(row) = rows.iter().find(|row| row.frame != frame(n, row.at.slot.0)) {
-            return Err(format!("shard {n} slot {} is not what was written", row.at.slot.0));
+            return Err(format!("shard {n} slot {} differs from what was written", row.at.slot.0));
         }
         let there: BTreeSet<u64> = rows.iter().map(|row| row.at.slot.0).collect();
         let trimmed = store.trimmed(shard(regions, n)).await.map_err(|error| error.to_string())?;
         let trimmed = trimmed.unwrap_or_default().0;
         let head = acknowledged.range((n, 0)..=(n, u64::MAX)).last().map_or(0, |&(_, slot)| slot);
         if trimmed > 0 && trimmed + KEPT_ROWS > head {
-            return Err(format!("shard {n} is trimmed up to {trimmed}, and its head is {head}"));
+            return Err(format!("shard {n} is trimmed up to {trimmed}, but its head is {head}"));
         }
         let missing: Vec<u64> = acknowledged
             .range((n, trimmed)..=(n, u64::MAX))
@@ -207,7 +211,7 @@ async fn check(
             .filter(|slot| !there.contains(slot))
             .collect();
         if !missing.is_empty() {
-            return Err(format!("shard {n} lacks acknowledged slots {missing:?}"));
+            return Err(format!("shard {n} is missing acknowledged slots {missing:?}"));
         }
         heads.insert(n, there.last().map_or(0, |last| last + 1));
     }
@@ -249,7 +253,7 @@ fn three_replicas_killed_in_a_loop_under_load_lose_nothing_acknowledged() {
     killed_in_a_loop(3, from_env("HEARTH_CRASH_ROUNDS", 10).div_ceil(2));
 }
 
-/// Files of a closed store that hold anything, newest first.
+/// Returns the non-empty files of a closed store, newest first.
 fn files(dir: &Path) -> Vec<PathBuf> {
     fn collect(dir: &Path, out: &mut Vec<(std::time::SystemTime, PathBuf)>) {
         for entry in std::fs::read_dir(dir).unwrap() {
@@ -267,11 +271,11 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     out.into_iter().rev().map(|(_, path)| path).collect()
 }
 
-/// Flips a bit, zeroes a stretch, or cuts: somewhere in the part of the file that holds anything.
+/// Flips a bit, zeroes a range, or truncates the file, at a random offset within its used part.
 fn damage(path: &Path, random: &mut StdRng) -> String {
     let mut bytes = std::fs::read(path).unwrap();
     let used = bytes.iter().rposition(|&byte| byte != 0).map_or(1, |last| last + 1);
-    // Mostly near the end, where what is newest stands.
+    // Favour the end of the file, which holds the newest data.
     let place = if random.random_bool(0.5) {
         random.random_range(0..used)
     } else {
@@ -290,15 +294,15 @@ fn damage(path: &Path, random: &mut StdRng) -> String {
         }
         _ => {
             bytes.truncate(place);
-            format!("cut at byte {place} of {used}")
+            format!("truncated at byte {place} of {used}")
         }
     };
     std::fs::write(path, bytes).unwrap();
     format!("{}: {what}", path.display())
 }
 
-/// A closed store with `rows` rows in every shard, some of them in tables already if there were
-/// enough of them.
+/// Creates a closed store with rows in every shard. With enough `rows`, some are already flushed to
+/// tables.
 fn filled(dir: &Path, regions: usize, rows: u64) -> BTreeSet<(u16, u64)> {
     let mut acknowledged = BTreeSet::new();
     for part in 0..2 {
@@ -324,7 +328,7 @@ fn copy(from: &Path, to: &Path) {
             copy(&path, &target);
         } else {
             let bytes = std::fs::read(&path).unwrap();
-            // Journals are preallocated: keep the hole a hole.
+            // Journals are preallocated, so keep the copy sparse.
             let used = bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1);
             let mut file = std::fs::File::create(&target).unwrap();
             file.write_all(&bytes[..used]).unwrap();
@@ -358,12 +362,12 @@ fn open_damaged(
         }),
         Err(error @ OpenError::Destroyed { .. }) => {
             let text = error.to_string();
-            assert!(text.contains("region one") && text.contains("Cure: "), "{text}");
+            assert!(text.contains("region one") && text.contains("Fix: "), "{text}");
             let again = Embedded::open(options(dir, regions)).err().map(|error| error.to_string());
-            assert!(again.is_some(), "{what}: refused only once: {text}");
+            assert!(again.is_some(), "{what}: opening failed only the first time: {text}");
             Outcome::Refused
         }
-        Err(error) => panic!("{what}: refused without saying what is destroyed: {error}"),
+        Err(error) => panic!("{what}: opening failed without reporting the loss: {error}"),
     }
 }
 
@@ -375,7 +379,7 @@ fn has_healed(report: &OpenReport) -> bool {
 }
 
 #[test]
-fn one_damaged_replica_alone_has_everything_or_refuses_clearly() {
+fn a_single_damaged_replica_keeps_all_data_or_reports_the_loss() {
     let mut random = StdRng::seed_from_u64(seed());
     let original = tempfile::tempdir().unwrap();
     let acknowledged = filled(original.path(), 1, from_env("HEARTH_DAMAGE_ROWS", 40));
@@ -389,11 +393,11 @@ fn one_damaged_replica_alone_has_everything_or_refuses_clearly() {
         match open_damaged(dir.path(), 1, &acknowledged, &what) {
             Outcome::Intact => intact += 1,
             Outcome::Refused => refused += 1,
-            Outcome::Healed => panic!("{what}: healed from nothing"),
+            Outcome::Healed => panic!("{what}: healed without another replica"),
         }
     }
-    println!("{intact} opened with everything, {refused} refused");
-    assert!(refused > 0, "no damage hit anything");
+    println!("{intact} opened intact, {refused} failed to open");
+    assert!(refused > 0, "no damage had any effect");
 }
 
 #[test]
@@ -411,12 +415,12 @@ fn one_damaged_replica_of_three_has_everything_after_healing() {
         match open_damaged(dir.path(), 3, &acknowledged, &what) {
             Outcome::Intact => intact += 1,
             Outcome::Healed => healed += 1,
-            Outcome::Refused => panic!("{what}: two whole replicas were not enough"),
+            Outcome::Refused => panic!("{what}: two intact replicas were not enough"),
         }
-        // And it stays whole.
+        // The repair is durable.
         let (_, report) = Embedded::open(options(dir.path(), 3)).unwrap();
         assert!(!has_healed(&report), "{what}: {report}");
     }
-    println!("{intact} opened with everything, {healed} healed");
-    assert!(healed > 0, "no damage hit anything");
+    println!("{intact} opened intact, {healed} healed");
+    assert!(healed > 0, "no damage had any effect");
 }

@@ -1,4 +1,4 @@
-//! A disk that is full, that is gone, and one that comes back.
+//! Tests of the embedded store with a disk that fills up, disappears, or recovers.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,7 +11,7 @@ use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
 const REGIONS: [RegionId; 3] = [RegionId(1), RegionId(2), RegionId(3)];
 const WIDE: ShardId = shard(Durability::MultiRegion);
-/// Homed in region two, and acknowledged there alone.
+/// A shard that is homed and acknowledged only in region two.
 const LOCAL: ShardId = shard(Durability::Region);
 const NONE_KEPT: Reserve = Reserve { bytes: 0, percent: 0 };
 const MIB: usize = 1024 * 1024;
@@ -31,11 +31,11 @@ fn options(dir: &Path, reserve: Reserve) -> EmbeddedOptions {
     }
 }
 
-/// A file system of its own in a folder; unmounted when dropped.
-struct Small<'a>(&'a Path);
+/// A small tmpfs mounted on a directory. It is unmounted when dropped.
+struct SmallDisk<'a>(&'a Path);
 
-impl<'a> Small<'a> {
-    /// None: it cannot be mounted here. Says so.
+impl<'a> SmallDisk<'a> {
+    /// Mounts the file system. If that is not permitted, prints a skip message and returns `None`.
     fn mount(dir: &'a Path, mib: usize) -> Option<Self> {
         std::fs::create_dir_all(dir).unwrap();
         let mount = Command::new("mount")
@@ -45,20 +45,20 @@ impl<'a> Small<'a> {
         if mount.is_ok_and(|mount| mount.status.success()) {
             return Some(Self(dir));
         }
-        let why = "a small file system can be mounted by root alone";
+        let why = "mounting a tmpfs requires root";
         assert!(std::env::var_os("HEARTH_CI").is_none(), "nothing may be skipped in CI: {why}");
         println!("SKIPPED: {why}");
         None
     }
 }
 
-impl Drop for Small<'_> {
+impl Drop for SmallDisk<'_> {
     fn drop(&mut self) {
         let _ = Command::new("umount").args(["--lazy".as_ref(), self.0.as_os_str()]).status();
     }
 }
 
-/// Takes what is left of a file system, but for so much.
+/// Fills a file system, leaving about `but_mib` MiB free.
 fn fill(dir: &Path, but_mib: usize) {
     let ballast = dir.join("ballast");
     let mut bytes = Vec::new();
@@ -87,39 +87,39 @@ async fn slots(embedded: &Embedded, at: RegionId, shard: ShardId) -> Vec<u64> {
 async fn until(what: &str, mut is: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !is() {
-        assert!(Instant::now() < deadline, "never: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: disks"]
-async fn a_disk_with_less_than_its_reserve_takes_nothing_new_until_there_is_room() {
+async fn a_disk_below_its_reserve_rejects_new_writes_until_space_is_freed() {
     let dir = tempfile::tempdir().unwrap();
     let two = dir.path().join("two");
-    let Some(_disk) = Small::mount(&two, 64) else { return };
+    let Some(_disk) = SmallDisk::mount(&two, 64) else { return };
     let reserve = Reserve { bytes: 8 * MIB as u64, percent: 100 };
     let (embedded, _) = Embedded::open(options(dir.path(), reserve)).unwrap();
     let store = embedded.store(RegionId(2));
     assert_eq!((store.refuses(LOCAL), store.refuses(WIDE)), (None, None));
     fill(&two, 6);
-    until("the disk is short", || store.refuses(LOCAL).is_some()).await;
+    until("the disk is below its reserve", || store.refuses(LOCAL).is_some()).await;
     let why = store.refuses(LOCAL).unwrap();
-    assert!(why.contains("two is full") && why.contains("8 are kept free"), "{why}");
-    assert_eq!(store.refuses(WIDE), None, "two of three take it");
-    // What was begun, and what serving needs, is still written.
+    assert!(why.contains("two is full") && why.contains("8 MiB are reserved"), "{why}");
+    assert_eq!(store.refuses(WIDE), None, "two of three replicas accept writes");
+    // Writes in progress, and those needed to keep serving, still succeed.
     append(&embedded, RegionId(2), LOCAL, 0).await.unwrap();
     assert_eq!(embedded.status(RegionId(2)), RegionState::Open);
     std::fs::remove_file(two.join("ballast")).unwrap();
-    until("the disk has room", || store.refuses(LOCAL).is_none()).await;
+    until("the disk has free space", || store.refuses(LOCAL).is_none()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: disks"]
-async fn a_copy_that_could_not_write_comes_back_by_itself_and_catches_up() {
+async fn a_replica_that_failed_to_write_recovers_and_catches_up() {
     let dir = tempfile::tempdir().unwrap();
     let two = dir.path().join("two");
-    let Some(_disk) = Small::mount(&two, 48) else { return };
+    let Some(_disk) = SmallDisk::mount(&two, 48) else { return };
     let (embedded, _) = Embedded::open(options(dir.path(), NONE_KEPT)).unwrap();
     let mut wide = 0;
     append(&embedded, RegionId(2), LOCAL, 0).await.unwrap();
@@ -127,24 +127,28 @@ async fn a_copy_that_could_not_write_comes_back_by_itself_and_catches_up() {
     while embedded.status(RegionId(2)) == RegionState::Open {
         append(&embedded, RegionId(1), WIDE, wide).await.unwrap();
         wide += 1;
-        assert!(wide < 2_000, "the disk never was full");
+        assert!(wide < 2_000, "the disk never filled up");
     }
     let store = embedded.store(RegionId(2));
     let why = store.refuses(LOCAL).unwrap();
     assert!(why.contains("cannot be written: No space left"), "{why}");
     assert_eq!(store.refuses(WIDE), None);
     let refused = append(&embedded, RegionId(2), LOCAL, 1).await.unwrap_err();
-    assert!(matches!(refused, StoreError::Unavailable { .. }), "at once: {refused}");
+    assert!(
+        matches!(refused, StoreError::Unavailable { .. }),
+        "the write fails immediately: {refused}"
+    );
     for _ in 0..20 {
         append(&embedded, RegionId(1), WIDE, wide).await.unwrap();
         wide += 1;
     }
 
     std::fs::remove_file(two.join("ballast")).unwrap();
-    until("it is back", || embedded.status(RegionId(2)) == RegionState::Open).await;
+    until("the replica is open again", || embedded.status(RegionId(2)) == RegionState::Open).await;
     assert_eq!(slots(&embedded, RegionId(2), LOCAL).await, [0]);
     append(&embedded, RegionId(2), LOCAL, 1).await.unwrap();
-    // It counts again: with it alone of two, everything is there.
+    // The replica counts towards the quorum again: with region one killed, all rows are still
+    // readable.
     embedded.restore(RegionId(2)).await.unwrap();
     embedded.kill(RegionId(1));
     assert_eq!(slots(&embedded, RegionId(2), WIDE).await, (0..wide).collect::<Vec<_>>());
@@ -152,17 +156,17 @@ async fn a_copy_that_could_not_write_comes_back_by_itself_and_catches_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: disks"]
-async fn a_full_disk_is_no_destroyed_database_when_the_store_is_opened() {
+async fn a_full_disk_is_not_reported_as_data_loss_on_opening() {
     let dir = tempfile::tempdir().unwrap();
     let two = dir.path().join("two");
-    let Some(_disk) = Small::mount(&two, 48) else { return };
+    let Some(_disk) = SmallDisk::mount(&two, 48) else { return };
     let (embedded, _) = Embedded::open(options(dir.path(), NONE_KEPT)).unwrap();
     append(&embedded, RegionId(2), LOCAL, 0).await.unwrap();
     embedded.close();
     drop(embedded);
     fill(&two, 0);
     match Embedded::open(options(dir.path(), NONE_KEPT)) {
-        // It needs no room to open.
+        // Opening may succeed without free space.
         Ok((embedded, _)) => embedded.close(),
         Err(error) => assert!(error.to_string().contains("No space left"), "{error}"),
     }
@@ -173,14 +177,14 @@ async fn a_full_disk_is_no_destroyed_database_when_the_store_is_opened() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_folder_that_vanishes_is_filled_from_the_others_before_it_counts() {
+async fn a_deleted_directory_is_refilled_before_the_replica_joins_a_quorum() {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path(), NONE_KEPT)).unwrap();
     for slot in 0..30 {
         append(&embedded, RegionId(1), WIDE, slot).await.unwrap();
     }
     std::fs::remove_dir_all(dir.path().join("three")).unwrap();
-    until("it is missed, and filled", || {
+    until("the directory is refilled", || {
         embedded.status(RegionId(3)) == RegionState::Open
             && dir.path().join("three/commits").exists()
     })
@@ -191,7 +195,7 @@ async fn a_folder_that_vanishes_is_filled_from_the_others_before_it_counts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_vanished_folder_alone_had_is_not_passed_over_in_silence() {
+async fn losing_single_region_data_with_a_deleted_directory_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path(), NONE_KEPT)).unwrap();
     append(&embedded, RegionId(2), LOCAL, 0).await.unwrap();
@@ -200,8 +204,8 @@ async fn what_a_vanished_folder_alone_had_is_not_passed_over_in_silence() {
         RegionState::Failed(why) => why.contains("by this replica alone"),
         _ => false,
     };
-    until("it is told", told).await;
-    // As it is when a killed region is to come back without its folder.
+    until("the loss is reported", told).await;
+    // The same applies when a killed region is restored without its directory.
     embedded.kill(RegionId(3));
     std::fs::remove_dir_all(dir.path().join("three")).unwrap();
     embedded.kill(RegionId(2));
@@ -210,9 +214,9 @@ async fn what_a_vanished_folder_alone_had_is_not_passed_over_in_silence() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_errs_stops_a_copy_and_it_is_back_when_the_disk_is() {
+async fn an_io_error_stops_a_replica_until_the_disk_recovers() {
     let dir = tempfile::tempdir().unwrap();
-    // No other test has regions of these numbers: the fail point is the whole process'.
+    // The fail point is process-wide, so use region numbers that no other test uses.
     let [one, two] = [71, 72].map(RegionId);
     let regions = vec![(one, "one".to_owned()), (two, "two".to_owned())];
     let zones = vec![(ZoneId(1), vec![one, two])];
@@ -221,11 +225,11 @@ async fn a_disk_that_errs_stops_a_copy_and_it_is_back_when_the_disk_is() {
     append(&embedded, two, local, 0).await.unwrap();
     fail::cfg("broken-disk", "return(72)").unwrap();
     let error = append(&embedded, two, local, 1).await.unwrap_err();
-    assert_eq!(error, StoreError::Unknown, "nobody knows what such a disk has written");
+    assert_eq!(error, StoreError::Unknown, "the outcome of a write to a failing disk is unknown");
     let why = embedded.store(two).refuses(local).unwrap();
     assert!(why.contains("Input/output error"), "{why}");
     fail::remove("broken-disk");
-    until("it is back", || embedded.status(two) == RegionState::Open).await;
+    until("the replica is open again", || embedded.status(two) == RegionState::Open).await;
     append(&embedded, two, local, 1).await.unwrap();
     assert_eq!(slots(&embedded, two, local).await, [0, 1]);
 }

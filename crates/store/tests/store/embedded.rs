@@ -1,4 +1,4 @@
-//! The embedded store: the suite, and what happens when a region dies and returns.
+//! Tests of the embedded store: the conformance suite, and killing and restoring regions.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -71,14 +71,14 @@ fn holds(path: &Path, needle: &[u8]) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_embedded_store_keeps_the_contract() {
+async fn the_embedded_store_passes_the_conformance_suite() {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     conformance::suite(&Files { embedded, dir }).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn far_regions_keep_the_contract_too_and_cost_a_round_trip() {
+async fn regions_with_latency_pass_the_conformance_suite_and_cost_a_round_trip() {
     let dir = tempfile::tempdir().unwrap();
     let delay = |_, _| Duration::from_millis(20);
     let (embedded, _) =
@@ -94,7 +94,7 @@ async fn far_regions_keep_the_contract_too_and_cost_a_round_trip() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_does_not_wait_for_a_near_replica_that_is_dead() {
     let dir = tempfile::tempdir().unwrap();
-    // Region 2 is the nearest, but no answer ever comes back from there.
+    // Region 2 is the nearest, but its responses never arrive.
     let delay = |from: RegionId, to: RegionId| match (from.0, to.0) {
         (2, _) => Duration::from_secs(86_400),
         (_, 2) => Duration::from_millis(1),
@@ -109,7 +109,7 @@ async fn a_read_does_not_wait_for_a_near_replica_that_is_dead() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_acknowledged_is_there_after_an_orderly_close() {
+async fn acknowledged_writes_survive_a_clean_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     for round in 0..3 {
         let (embedded, report) = Embedded::open(options(dir.path())).unwrap();
@@ -129,7 +129,7 @@ async fn what_was_acknowledged_is_there_after_an_orderly_close() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_region_answers_nothing_and_the_others_go_on() {
+async fn a_killed_region_fails_and_the_others_keep_serving() {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     let [one, two, three] = REGIONS.map(|region| embedded.store(region));
@@ -141,7 +141,7 @@ async fn a_killed_region_answers_nothing_and_the_others_go_on() {
     assert_eq!(one.fence(wide).await, Err(StoreError::Closed));
     append(&two, wide, 10..20).await;
     assert_eq!(slots(&three, wide).await, (0..20).collect::<Vec<_>>());
-    // Class region lives where it lives.
+    // A single-region shard is unavailable while its region is down.
     let local = shard(Durability::Region);
     assert!(matches!(
         two.at(RegionId(1)).append(local, at(0), frame(0)).await,
@@ -155,7 +155,7 @@ async fn a_killed_region_answers_nothing_and_the_others_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restored_region_catches_up_and_stands_in_for_another() {
+async fn a_restored_region_catches_up_and_replaces_another_in_the_quorum() {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     let [one, two, three] = REGIONS.map(|region| embedded.store(region));
@@ -187,7 +187,8 @@ async fn regions_killed_and_restored_under_load_lose_nothing_acknowledged() {
                 if *stopped.borrow() {
                     break;
                 }
-                // Unknown and unavailable: the same frame at the same place again.
+                // After an unknown or unavailable result, retry the same frame at the same
+                // position.
                 while store.append(wide, at(slot), frame(slot)).await.is_err() {
                     tokio::task::yield_now().await;
                 }
@@ -214,7 +215,7 @@ async fn regions_killed_and_restored_under_load_lose_nothing_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn copies_that_nobody_waits_for_arrive() {
+async fn asynchronously_replicated_writes_reach_the_other_regions() {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     let local = shard(Durability::Region);
@@ -227,7 +228,7 @@ async fn copies_that_nobody_waits_for_arrive() {
 }
 
 #[tokio::test]
-async fn a_folder_of_another_format_is_refused_and_left_as_it_is() {
+async fn a_directory_of_another_format_is_rejected_and_left_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     embedded.close();
@@ -236,7 +237,9 @@ async fn a_folder_of_another_format_is_refused_and_left_as_it_is() {
     let ours = std::fs::read_to_string(&format).unwrap();
     std::fs::remove_file(&format).unwrap();
     for found in ["1", "3"] {
-        let Err(error) = Embedded::open(options(dir.path())) else { panic!("it opened") };
+        let Err(error) = Embedded::open(options(dir.path())) else {
+            panic!("opening succeeded unexpectedly")
+        };
         assert!(matches!(error, OpenError::OtherFormat { .. }), "{error}");
         assert!(error.to_string().contains(&format!("has format {found}")), "{error}");
         assert_eq!(format.exists(), found == "3");

@@ -1,4 +1,5 @@
-//! A replica that has lost something: who may help, and when the store must refuse.
+//! Tests of replicas that have lost data: when the other replicas can repair them, and when opening
+//! must fail.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,11 +12,11 @@ use hearth_store::{Mark, Store};
 use wire::{Durability, Epoch, NodeId, Position, RegionId, ShardId, Slot, ZoneId};
 
 const REGIONS: [RegionId; 3] = [RegionId(1), RegionId(2), RegionId(3)];
-/// All three regions.
+/// A multi-region shard across all three regions.
 const WIDE: ShardId = shard(1, Durability::MultiRegion);
-/// Homed in region one of the same zone, acknowledged there alone.
+/// A shard of the same zone that is homed and acknowledged only in region one.
 const LOCAL: ShardId = shard(1, Durability::Region);
-/// Region one alone.
+/// A shard of a zone that contains only region one.
 const NARROW: ShardId = shard(2, Durability::Region);
 
 const fn shard(zone: u16, durability: Durability) -> ShardId {
@@ -51,7 +52,7 @@ async fn slots(store: &Arc<dyn Store>, shard: ShardId) -> Vec<u64> {
     store.read_log(shard, Slot(0), 10_000).await.unwrap().iter().map(|row| row.at.slot.0).collect()
 }
 
-/// A closed store with 50 rows in each of these shards.
+/// Creates a closed store with 50 rows in each of these shards.
 async fn filled(shards: &[ShardId]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
@@ -66,8 +67,8 @@ fn journal(dir: &Path, region: &str) -> PathBuf {
     dir.join(region).join("store").join("0.jnl")
 }
 
-/// Flips a bit of the first row that says this.
-fn spoil(file: &Path, row: &str) {
+/// Flips a bit in the first row that contains this text.
+fn corrupt_row(file: &Path, row: &str) {
     let mut bytes = std::fs::read(file).unwrap();
     let place = bytes.windows(row.len()).position(|window| window == row.as_bytes()).unwrap();
     bytes[place] ^= 1;
@@ -84,9 +85,9 @@ fn healed(report: &OpenReport) -> Option<(RegionId, u64, u64)> {
 }
 
 #[tokio::test]
-async fn a_destroyed_row_comes_from_the_others_and_what_stands_behind_it_is_saved() {
+async fn a_corrupt_row_is_fetched_from_other_replicas_and_later_rows_are_salvaged() {
     let dir = filled(&[WIDE]).await;
-    spoil(&journal(dir.path(), "two"), "frame number 20");
+    corrupt_row(&journal(dir.path(), "two"), "frame number 20");
     let (embedded, report) = Embedded::open(options(dir.path())).unwrap();
     let (region, fetched, salvaged) = healed(&report).unwrap();
     assert_eq!((region, fetched), (RegionId(2), 1), "{report}");
@@ -96,7 +97,7 @@ async fn a_destroyed_row_comes_from_the_others_and_what_stands_behind_it_is_save
 }
 
 #[tokio::test]
-async fn a_region_whose_folder_was_moved_away_is_filled_before_it_counts() {
+async fn a_region_without_its_directory_is_refilled_before_it_joins_a_quorum() {
     let dir = filled(&[WIDE]).await;
     std::fs::remove_dir_all(dir.path().join("three")).unwrap();
     let (embedded, report) = Embedded::open(options(dir.path())).unwrap();
@@ -111,27 +112,27 @@ async fn a_region_whose_folder_was_moved_away_is_filled_before_it_counts() {
 }
 
 #[tokio::test]
-async fn two_damaged_replicas_of_three_are_refused() {
+async fn opening_fails_with_two_damaged_replicas_of_three() {
     let dir = filled(&[WIDE]).await;
-    spoil(&journal(dir.path(), "two"), "frame number 20");
-    spoil(&journal(dir.path(), "three"), "frame number 30");
+    corrupt_row(&journal(dir.path(), "two"), "frame number 20");
+    corrupt_row(&journal(dir.path(), "three"), "frame number 30");
     let before = std::fs::read(journal(dir.path(), "two")).unwrap();
     let Err(OpenError::Destroyed { why, .. }) = Embedded::open(options(dir.path())).map(|_| ())
     else {
-        panic!("opened, or refused for another reason");
+        panic!("opening succeeded, or failed for another reason");
     };
-    assert!(why.contains("1 are whole, and 2 are needed"), "{why}");
+    assert!(why.contains("1 are intact, but 2 are needed"), "{why}");
     assert!(
         std::fs::read(journal(dir.path(), "two")).unwrap() == before,
-        "the damaged file was touched"
+        "the damaged file was modified"
     );
 }
 
 #[tokio::test]
-async fn what_one_region_alone_acknowledged_cannot_be_healed_but_its_loss_can_be_accepted() {
+async fn lost_single_region_data_cannot_be_healed_but_the_loss_can_be_accepted() {
     for shard in [LOCAL, NARROW] {
         let dir = filled(&[shard]).await;
-        spoil(&journal(dir.path(), "one"), "frame number 20");
+        corrupt_row(&journal(dir.path(), "one"), "frame number 20");
         let error = Embedded::open(options(dir.path())).map(|_| ()).unwrap_err();
         let text = error.to_string();
         assert!(matches!(error, OpenError::Destroyed { .. }), "{text}");
@@ -146,7 +147,7 @@ async fn what_one_region_alone_acknowledged_cannot_be_healed_but_its_loss_can_be
         let (embedded, report) = Embedded::open(accepting).unwrap();
         assert!(report.to_string().contains("loss accepted"), "{report}");
         let there = slots(&embedded.store(RegionId(1)), shard).await;
-        // The others of a wide zone have a copy even so.
+        // In a zone with several regions, the other replicas still have the row.
         let lost = usize::from(shard == NARROW);
         assert_eq!(there.len(), 50 - lost, "{there:?}");
         embedded.close();
@@ -156,31 +157,31 @@ async fn what_one_region_alone_acknowledged_cannot_be_healed_but_its_loss_can_be
 }
 
 #[tokio::test]
-async fn damage_before_a_zone_was_used_does_not_stop_that_zone() {
-    // Region one is alone in zone 2, but has acknowledged nothing of it.
+async fn damage_does_not_block_a_zone_that_has_no_data_yet() {
+    // Region one is the only region of zone 2, but has acknowledged no data of that zone.
     let dir = filled(&[WIDE]).await;
-    spoil(&journal(dir.path(), "one"), "frame number 49");
+    corrupt_row(&journal(dir.path(), "one"), "frame number 49");
     let (embedded, report) = Embedded::open(options(dir.path())).unwrap();
     assert!(healed(&report).is_some(), "{report}");
     assert_eq!(slots(&embedded.store(RegionId(1)), WIDE).await, (0..50).collect::<Vec<_>>());
 }
 
 #[tokio::test]
-async fn a_repair_of_a_new_region_that_was_cut_short_still_needs_the_others() {
+async fn an_interrupted_repair_of_a_new_region_still_needs_the_other_replicas() {
     let dir = filled(&[WIDE]).await;
     std::fs::remove_dir_all(dir.path().join("three")).unwrap();
-    // The repair cannot set aside what was there, and ends.
+    // A file blocks the `damaged` directory, so the repair fails.
     std::fs::create_dir(dir.path().join("three")).unwrap();
     std::fs::write(dir.path().join("three/damaged"), "in the way of what is set aside").unwrap();
     assert!(Embedded::open(options(dir.path())).is_err());
     std::fs::remove_file(dir.path().join("three/damaged")).unwrap();
-    spoil(&journal(dir.path(), "two"), "frame number 20");
+    corrupt_row(&journal(dir.path(), "two"), "frame number 20");
     let error = Embedded::open(options(dir.path())).map(|_| ()).unwrap_err();
     assert!(matches!(error, OpenError::Destroyed { .. }), "{error}");
 }
 
 #[tokio::test]
-async fn nobody_else_may_look_into_the_folder_of_a_region() {
+async fn only_the_owner_can_access_a_region_directory() {
     use std::os::unix::fs::PermissionsExt as _;
     let dir = filled(&[WIDE]).await;
     let mode = std::fs::metadata(dir.path().join("two")).unwrap().permissions().mode();
@@ -188,9 +189,9 @@ async fn nobody_else_may_look_into_the_folder_of_a_region() {
 }
 
 #[tokio::test]
-async fn a_database_that_vanished_is_filled_again() {
+async fn a_deleted_database_is_refilled() {
     let dir = filled(&[WIDE]).await;
-    spoil(&journal(dir.path(), "two"), "frame number 20");
+    corrupt_row(&journal(dir.path(), "two"), "frame number 20");
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     embedded.close();
     std::fs::remove_dir_all(dir.path().join("two").join("store")).unwrap();
@@ -205,13 +206,13 @@ async fn a_replica_damaged_while_it_was_killed_is_healed_when_it_returns() {
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     fill(&embedded, WIDE, 0..50).await;
     embedded.kill(RegionId(2));
-    // Its files are its own again once it can be opened.
+    // Wait until the killed replica has released its files.
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(10);
     while std::fs::File::open(dir.path().join("two/store/lock")).unwrap().try_lock().is_err() {
-        assert!(std::time::Instant::now() < deadline, "the killed replica does not let go");
+        assert!(std::time::Instant::now() < deadline, "the killed replica never releases its lock");
         tokio::task::yield_now().await;
     }
-    spoil(&journal(dir.path(), "two"), "frame number 20");
+    corrupt_row(&journal(dir.path(), "two"), "frame number 20");
     fill(&embedded, WIDE, 50..60).await;
     embedded.restore(RegionId(2)).await.unwrap();
     assert_eq!(embedded.status(RegionId(2)), RegionState::Open);
@@ -235,7 +236,7 @@ async fn conditional_writes_of_a_new_process_outrank_those_of_the_last() {
             .unwrap();
         assert_eq!(claimed, conversation::shard::Cas::Applied);
         embedded.close();
-        // Even when the side files are gone.
+        // This holds even if the high-water files are deleted.
         if round == 1 {
             for region in ["one", "two", "three"] {
                 std::fs::remove_file(dir.path().join(region).join("commits")).unwrap();

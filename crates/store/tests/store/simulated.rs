@@ -1,4 +1,5 @@
-//! The simulated store: the suite in good weather, and what must hold in bad.
+//! Tests of the simulated store: the conformance suite without faults, and the invariants under
+//! faults.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,19 +8,19 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use conversation::shard::{Cas, FenceMode, Nonce};
 use hearth_store::conformance::{self, REGIONS, Subject};
-use hearth_store::simulated::{Crash, Simulated, SimulatedOptions, Weather};
+use hearth_store::simulated::{Crash, FaultProfile, Simulated, SimulatedOptions};
 use hearth_store::{Mark, Store, StoreError};
 use wire::{Durability, Epoch, NodeId, Position, RegionId, ShardId, Slot, ZoneId};
 
 const WIDE: ShardId =
     ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::MultiRegion, n: 1 };
 
-fn world(seed: u64, weather: Weather) -> Simulated {
+fn world(seed: u64, fault_profile: FaultProfile) -> Simulated {
     Simulated::new(SimulatedOptions {
         seed,
         regions: REGIONS.to_vec(),
         zones: conformance::zones(),
-        weather,
+        fault_profile,
         sync_all: false,
     })
 }
@@ -46,22 +47,22 @@ impl Subject for Memory {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_simulated_store_keeps_the_contract() {
+async fn the_simulated_store_passes_the_conformance_suite() {
     for seed in 0..3 {
-        conformance::suite(&Memory(world(seed, Weather::calm()))).await;
+        conformance::suite(&Memory(world(seed, FaultProfile::calm()))).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_that_overtake_each_other_do_not_break_the_contract() {
+async fn reordered_messages_do_not_break_the_contract() {
     let delay = Duration::from_millis(1)..Duration::from_millis(900);
-    conformance::suite(&Memory(world(7, Weather { delay, ..Weather::calm() }))).await;
+    conformance::suite(&Memory(world(7, FaultProfile { delay, ..FaultProfile::calm() }))).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_majority_has_synced_survives_the_crash_of_any_machine() {
+async fn writes_synced_by_a_majority_survive_any_machine_crash() {
     for seed in 0..30 {
-        let world = world(seed, Weather::storm());
+        let world = world(seed, FaultProfile::storm());
         let store = world.store(RegionId(1));
         let mut acknowledged = Vec::new();
         for slot in 0..20 {
@@ -71,7 +72,7 @@ async fn what_a_majority_has_synced_survives_the_crash_of_any_machine() {
         }
         for victim in REGIONS {
             world.crash(victim, Crash::Machine);
-            world.set_weather(Weather::calm());
+            world.set_fault_profile(FaultProfile::calm());
             let other = world.store(RegionId(victim.0 % 3 + 1));
             let rows = other.read_log(WIDE, Slot(0), 100).await.unwrap();
             for slot in &acknowledged {
@@ -81,22 +82,22 @@ async fn what_a_majority_has_synced_survives_the_crash_of_any_machine() {
                 );
             }
             world.restart(victim);
-            // What it lost it must have again before the next one may fail.
+            // The replica must recover its lost data before the next one may fail.
             world.repair(victim);
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_not_synced_may_be_lost_and_a_checkpoint_makes_durable_what_stands_before_it() {
+async fn unsynced_writes_may_be_lost_but_a_checkpoint_makes_earlier_writes_durable() {
     let mut lost = 0;
     for seed in 0..20 {
-        let world = world(seed, Weather::calm());
+        let world = world(seed, FaultProfile::calm());
         let store = world.store(RegionId(1));
         store.write_mark(WIDE, &Mark::Committed, at(1, 1)).await.unwrap();
         store.write_mark(WIDE, &Mark::Checkpoint, at(1, 1)).await.unwrap();
         store.write_mark(WIDE, &Mark::Committed, at(1, 2)).await.unwrap();
-        // All arrived everywhere.
+        // Let all writes reach every replica.
         tokio::time::sleep(Duration::from_secs(1)).await;
         for region in REGIONS {
             world.crash(region, Crash::Machine);
@@ -107,12 +108,12 @@ async fn what_was_not_synced_may_be_lost_and_a_checkpoint_makes_durable_what_sta
         assert!(committed >= Some(at(1, 1)), "seed {seed}: {committed:?}");
         lost += usize::from(committed < Some(at(1, 2)));
     }
-    assert!(lost > 0, "no seed lost anything: the crash is too kind");
+    assert!(lost > 0, "no seed lost a write: the simulated crash is too mild");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_region_cut_off_can_do_nothing_and_the_others_go_on() {
-    let world = world(1, Weather::calm());
+async fn a_partitioned_region_fails_and_the_others_keep_serving() {
+    let world = world(1, FaultProfile::calm());
     let [one, two, three] = REGIONS.map(|region| world.store(region));
     world.cut(RegionId(1), RegionId(2));
     world.cut(RegionId(1), RegionId(3));
@@ -134,20 +135,20 @@ async fn a_region_cut_off_can_do_nothing_and_the_others_go_on() {
     assert_eq!(one.lease(WIDE).await.unwrap().nonce, Nonce(2));
     let slots: Vec<u64> =
         one.read_log(WIDE, Slot(0), 9).await.unwrap().iter().map(|row| row.at.slot.0).collect();
-    // The write on a minority shows to who asks that minority. What to make of it the rules of the
-    // takeover say.
+    // A write that reached only a minority is visible to reads that include that minority. The
+    // takeover rules decide how to treat it.
     assert_eq!(slots, vec![0, 5]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_may_land_long_after_its_sender_gave_up() {
+async fn a_write_may_arrive_long_after_its_sender_timed_out() {
     let mut landed = 0;
     for seed in 0..20 {
-        let world = world(seed, Weather { late: 1.0, ..Weather::calm() });
+        let world = world(seed, FaultProfile { late: 1.0, ..FaultProfile::calm() });
         let store = world.store(RegionId(1));
         let result = store.append(WIDE, at(1, 0), Bytes::from_static(b"late")).await;
         assert_eq!(result, Err(StoreError::Unknown));
-        world.set_weather(Weather::calm());
+        world.set_fault_profile(FaultProfile::calm());
         let there = |rows: Vec<_>| usize::from(!rows.is_empty());
         let others = world.store(RegionId(2));
         world.crash(RegionId(1), Crash::Process);
@@ -158,13 +159,13 @@ async fn a_write_may_land_long_after_its_sender_gave_up() {
     assert!(landed > 0);
 }
 
-/// What a claimant may rely on: once a serial read says that a claim is not the last one, it never
-/// is.
+/// Claimants rely on this: once a serial read shows that a claim is not the latest, it never
+/// becomes the latest.
 #[tokio::test(start_paused = true)]
-async fn a_claim_in_doubt_is_settled_by_the_first_read_after_it() {
+async fn an_in_doubt_claim_is_resolved_by_the_next_read() {
     let mut doubts = 0;
     for seed in 0..60 {
-        let world = world(seed, Weather { lost: 0.3, late: 0.2, ..Weather::storm() });
+        let world = world(seed, FaultProfile { lost: 0.3, late: 0.2, ..FaultProfile::storm() });
         let mut settled: Vec<(Epoch, Nonce)> = Vec::new();
         let mut nonce = 0u128;
         for round in 0..20u16 {
@@ -174,13 +175,13 @@ async fn a_claim_in_doubt_is_settled_by_the_first_read_after_it() {
             if let Some((_, known)) = settled.iter().find(|(epoch, _)| *epoch == lease.epoch) {
                 assert_eq!(
                     *known, lease.nonce,
-                    "seed {seed}: term {:?} changed hands after it was read",
+                    "seed {seed}: the owner of term {:?} changed after it was read",
                     lease.epoch
                 );
             }
             assert!(
                 settled.iter().all(|(epoch, _)| *epoch <= lease.epoch),
-                "seed {seed}: an epoch went back"
+                "seed {seed}: the epoch decreased"
             );
             settled.push((lease.epoch, lease.nonce));
             nonce += 1;
@@ -189,16 +190,16 @@ async fn a_claim_in_doubt_is_settled_by_the_first_read_after_it() {
                 .await
             {
                 Ok(Cas::Applied) => settled.push((lease.epoch.next(), Nonce(nonce))),
-                Ok(Cas::Refused) => panic!("seed {seed}: nobody else claims"),
+                Ok(Cas::Refused) => panic!("seed {seed}: claim rejected without a competing claim"),
                 Err(error) => doubts += usize::from(error.may_have_written()),
             }
         }
     }
-    assert!(doubts > 20, "too few doubtful claims to mean anything: {doubts}");
+    assert!(doubts > 20, "too few in-doubt claims for a meaningful test: {doubts}");
 }
 
-async fn story(seed: u64) -> Vec<String> {
-    let world = world(seed, Weather::storm());
+async fn trace(seed: u64) -> Vec<String> {
+    let world = world(seed, FaultProfile::storm());
     let begun = tokio::time::Instant::now();
     let mut said = Vec::new();
     for slot in 0..30 {
@@ -216,7 +217,7 @@ async fn story(seed: u64) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_same_seed_tells_the_same_story() {
-    assert_eq!(story(42).await, story(42).await);
-    assert_ne!(story(42).await, story(43).await);
+async fn the_same_seed_reproduces_the_same_run() {
+    assert_eq!(trace(42).await, trace(42).await);
+    assert_ne!(trace(42).await, trace(43).await);
 }

@@ -1,4 +1,4 @@
-//! Trimmed logs: copies that were away, and rows that are really gone.
+//! Tests of log trimming: replicas that missed a trim, and the permanence of trims.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use hearth_store::Store;
 use hearth_store::embedded::{Embedded, EmbeddedOptions, Finding, OpenReport};
-use hearth_store::simulated::{Crash, Simulated, SimulatedOptions, Weather};
+use hearth_store::simulated::{Crash, FaultProfile, Simulated, SimulatedOptions};
 use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
 const REGIONS: [RegionId; 3] = [RegionId(1), RegionId(2), RegionId(3)];
@@ -35,20 +35,20 @@ async fn slots(store: &Arc<dyn Store>) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_that_was_away_learns_of_the_trim_and_brings_nothing_back() {
+async fn an_offline_replica_receives_the_trim_and_restores_no_trimmed_rows() {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     let [one, two, three] = REGIONS.map(|region| embedded.store(region));
     append(&one, 0..600).await;
-    // A quorum is not all of them.
+    // The appends only waited for a quorum, so let region 3 catch up first.
     embedded.restore(RegionId(3)).await.unwrap();
     embedded.kill(RegionId(3));
     one.trim_log(WIDE, Slot(500)).await.unwrap();
     append(&one, 600..610).await;
     let missed = embedded.restore(RegionId(3)).await.unwrap();
-    assert_eq!(missed, 11, "ten rows, and how far the log is trimmed");
+    assert_eq!(missed, 11, "ten rows and the trim point");
     for region in REGIONS {
-        assert_eq!(embedded.restore(region).await.unwrap(), 0, "nobody lacks anything");
+        assert_eq!(embedded.restore(region).await.unwrap(), 0, "no replica is missing rows");
     }
     let kept: Vec<u64> = (500..610).collect();
     embedded.kill(RegionId(1));
@@ -64,7 +64,7 @@ fn fetched(report: &OpenReport) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_that_is_filled_anew_gets_no_trimmed_row() {
+async fn a_refilled_replica_receives_no_trimmed_rows() {
     let dir = tempfile::tempdir().unwrap();
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     append(&embedded.store(RegionId(1)), 0..600).await;
@@ -79,12 +79,12 @@ async fn a_copy_that_is_filled_anew_gets_no_trimmed_row() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_machine_that_lost_power_before_it_had_synced_a_trim_trims_again() {
+async fn a_replica_that_lost_an_unsynced_trim_in_a_power_failure_trims_again() {
     let simulated = Simulated::new(SimulatedOptions {
         seed: 5,
         regions: REGIONS.to_vec(),
         zones: vec![(ZoneId(1), REGIONS.to_vec())],
-        weather: Weather::calm(),
+        fault_profile: FaultProfile::calm(),
         sync_all: false,
     });
     let store = simulated.store(RegionId(1));
@@ -97,5 +97,5 @@ async fn a_machine_that_lost_power_before_it_had_synced_a_trim_trims_again() {
     }
     assert_eq!(store.trimmed(WIDE).await, Ok(Some(Slot(40))));
     assert_eq!(slots(&store).await, (40..50).collect::<Vec<_>>());
-    assert_eq!(simulated.log_ever(WIDE).len(), 50, "what it was can still be checked");
+    assert_eq!(simulated.log_ever(WIDE).len(), 50, "trimmed rows remain available to the checker");
 }

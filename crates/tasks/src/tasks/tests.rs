@@ -7,7 +7,7 @@ use super::*;
 const LONG: Duration = Duration::from_secs(600);
 
 #[tokio::test]
-async fn tasks_that_listen_end_in_time() {
+async fn tasks_that_observe_the_stop_signal_finish_in_time() {
     let tasks = Tasks::new("test");
     let ended = Arc::new(AtomicUsize::new(0));
     for _ in 0..3 {
@@ -20,11 +20,11 @@ async fn tasks_that_listen_end_in_time() {
     assert_eq!(tasks.running(), 3);
     assert_eq!(tasks.stop(LONG).await, Stopped::InTime);
     assert_eq!((ended.load(Ordering::SeqCst), tasks.running()), (3, 0));
-    assert_eq!(tasks.stop(LONG).await, Stopped::InTime, "stopping twice is stopping once");
+    assert_eq!(tasks.stop(LONG).await, Stopped::InTime, "stopping is idempotent");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_that_does_not_listen_is_dropped_at_the_deadline() {
+async fn a_task_that_ignores_the_stop_signal_is_dropped_at_the_deadline() {
     let tasks = Tasks::new("test");
     let held = Arc::new(());
     let alive = Arc::downgrade(&held);
@@ -35,11 +35,11 @@ async fn a_task_that_does_not_listen_is_dropped_at_the_deadline() {
     let before = tokio::time::Instant::now();
     assert_eq!(tasks.stop(Duration::from_secs(3)).await, Stopped::Dropped(1));
     assert_eq!(before.elapsed().as_secs(), 3);
-    assert!(alive.upgrade().is_none(), "what it held is gone");
+    assert!(alive.upgrade().is_none(), "the task's state was dropped");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_that_blocks_does_not_hold_up_the_stop() {
+async fn a_blocking_task_does_not_delay_the_stop() {
     let tasks = Tasks::new("test");
     let (release, blocked) = std::sync::mpsc::sync_channel::<()>(1);
     let started = Arc::new(Notify::new());
@@ -54,7 +54,7 @@ async fn a_task_that_blocks_does_not_hold_up_the_stop() {
 }
 
 #[tokio::test]
-async fn a_panic_is_reported_and_ends_nobody_else() {
+async fn a_panic_is_reported_and_does_not_affect_other_tasks() {
     let tasks = Tasks::new("test");
     let stop = tasks.stopping();
     tasks.spawn("healthy", async move { stop.cancelled().await });
@@ -65,7 +65,7 @@ async fn a_panic_is_reported_and_ends_nobody_else() {
 }
 
 #[tokio::test]
-async fn a_task_until_stop_is_dropped_at_once_and_another_may_finish() {
+async fn spawn_until_stop_drops_its_task_immediately_while_others_may_finish() {
     let tasks = Tasks::new("test");
     let held = Arc::new(());
     let alive = Arc::downgrade(&held);
@@ -90,7 +90,7 @@ async fn a_task_until_stop_is_dropped_at_once_and_another_may_finish() {
 }
 
 #[tokio::test]
-async fn a_killed_task_sees_no_stop() {
+async fn a_killed_task_never_observes_the_stop_signal() {
     let tasks = Tasks::new("test");
     let (stop, saw_stop) = (tasks.stopping(), Arc::new(AtomicUsize::new(0)));
     let saw = saw_stop.clone();
@@ -106,14 +106,14 @@ async fn a_killed_task_sees_no_stop() {
 }
 
 #[tokio::test]
-async fn to_cancel_the_token_that_was_handed_out_stops_nobody() {
+async fn cancelling_the_returned_token_does_not_stop_the_tasks() {
     let tasks = Tasks::new("test");
     tasks.stopping().cancel();
     assert!(!tasks.is_stopping() && !tasks.stopping().is_cancelled());
 }
 
 #[test]
-fn a_task_is_held_once() {
+fn the_supervised_future_stores_the_task_only_once() {
     let task = async {
         let bytes = [0_u8; 4096];
         tokio::task::yield_now().await;

@@ -1,4 +1,4 @@
-//! What the user changes of messages that are there.
+//! Commands that edit, delete or react to existing messages.
 
 use wire::client::http::EditMessage;
 
@@ -16,20 +16,20 @@ impl Controller {
                     body,
                     meta: None,
                 };
-                controller.ask(move |http| async move {
+                controller.spawn_request(move |http| async move {
                     Outcome::Set(http.edit(id, seq, &edit).await.map(drop))
                 });
             }),
             Input::Delete(text) => self.here(|controller, id| {
                 let Some(seq) = controller.last_with(&text, true) else { return };
                 let name = controller.client.new_message_id();
-                controller.ask(move |http| async move {
+                controller.spawn_request(move |http| async move {
                     Outcome::Set(http.delete(id, seq, &name).await.map(drop))
                 });
             }),
             Input::React { emoji, text, active } => self.here(|controller, id| {
                 let Some(seq) = controller.last_with(&text, false) else { return };
-                controller.ask(move |http| async move {
+                controller.spawn_request(move |http| async move {
                     Outcome::Set(http.react(id, seq, &emoji, active).await.map(drop))
                 });
             }),
@@ -37,11 +37,12 @@ impl Controller {
         }
     }
 
-    /// The message that is meant; says so when there is none.
+    /// Returns the seq of the last message that contains `text`, or reports an error if there is
+    /// none.
     pub(super) fn last_with(&mut self, text: &str, mine: bool) -> Option<u64> {
         let seq = self.model.room().and_then(|room| room.last_with(text, mine));
         if seq.is_none() {
-            self.failed("no such message is shown here".into());
+            self.failed("no matching message in the loaded history".into());
         }
         seq
     }

@@ -1,4 +1,4 @@
-//! Sends and saves files while the talk goes on. A transfer counts as a message on its way.
+//! Uploads and downloads files in the background. A transfer counts as a message in flight.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +14,7 @@ use super::{Controller, Outcome};
 pub(in super::super) enum Transfer {
     Progress(String),
     Uploaded(ConversationId, anyhow::Result<AttachmentPayload>),
-    /// Under this name.
+    /// A download finished, with the name of the saved file.
     Saved(anyhow::Result<String>),
 }
 
@@ -24,7 +24,7 @@ impl Controller {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         self.here(|controller, id| {
             let progress = controller.begin_transfer(format!("uploading {}", sanitize(&name)));
-            controller.ask(move |http| async move {
+            controller.spawn_request(move |http| async move {
                 let file = upload(&http, &path, &name, progress).await;
                 let file = file.with_context(|| format!("{} was not sent", path.display()));
                 Outcome::Transfer(Transfer::Uploaded(id, file))
@@ -34,11 +34,11 @@ impl Controller {
 
     pub(super) fn save(&mut self, text: &str) {
         let Some(file) = self.model.room().and_then(|room| room.last_file(text)).cloned() else {
-            return self.failed("no such file is shown here".into());
+            return self.failed("no matching file in the loaded history".into());
         };
         let name = local_name(file.name.as_deref().unwrap_or_default());
         let progress = self.begin_transfer(format!("saving {name}"));
-        self.ask(move |http| async move {
+        self.spawn_request(move |http| async move {
             let saved = save(&http, &file.media_id, &name, progress).await;
             let saved = saved.with_context(|| format!("{name} was not saved"));
             Outcome::Transfer(Transfer::Saved(saved.map(|()| name)))
@@ -60,14 +60,14 @@ impl Controller {
         }
     }
 
-    /// Returns the function that tells the progress, in steps of 5 %.
+    /// Starts tracking a transfer. Returns a callback that reports progress in steps of 5 %.
     fn begin_transfer(&mut self, label: String) -> impl FnMut(u64, u64) + use<> {
         self.sending += 1;
         self.model.progressed(format!("{label}: 0 %"));
-        let (progress, mut told) = (self.progress.0.clone(), 0);
+        let (progress, mut last_percent) = (self.progress.0.clone(), 0);
         move |done, all| {
             let percent = done.saturating_mul(20) / all.max(1) * 5;
-            if std::mem::replace(&mut told, percent) != percent {
+            if std::mem::replace(&mut last_percent, percent) != percent {
                 progress.send_replace(format!("{label}: {percent} %"));
             }
         }
@@ -80,13 +80,14 @@ async fn upload(
     name: &str,
     progress: impl FnMut(u64, u64),
 ) -> anyhow::Result<AttachmentPayload> {
-    ensure!(fs::metadata(path).await?.is_file(), "it is not a regular file");
+    ensure!(fs::metadata(path).await?.is_file(), "not a regular file");
     let media = http.upload(name, File::open(path).await?, progress).await?;
     let (name, bytes) = (Some(media.name), Some(media.bytes));
     Ok(AttachmentPayload { name, bytes, ..AttachmentPayload::new(media.media_id) })
 }
 
-/// Never replaces a file, and removes its own after a failure.
+/// Downloads a file. Never overwrites an existing file, and removes the partial file after a
+/// failure.
 async fn save(
     http: &Http,
     id: &str,
@@ -100,7 +101,8 @@ async fn save(
     Ok(saved?)
 }
 
-/// A terminal puts quotes around a dropped file, and no shell expands `~` here.
+/// Removes the quotes that terminals put around a dropped file, and expands `~`, since no shell is
+/// involved.
 fn path_of(typed: &str) -> PathBuf {
     let quoted = ['\'', '"'].into_iter().find_map(|q| typed.strip_prefix(q)?.strip_suffix(q));
     let path = quoted.unwrap_or(typed);
@@ -108,7 +110,8 @@ fn path_of(typed: &str) -> PathBuf {
     at_home.map_or_else(|| path.into(), |(rest, home)| home.join(rest))
 }
 
-/// The sender chose the name. It must not leave the folder, hide, or pass for an option.
+/// Sanitises a file name chosen by the sender, so that it cannot escape the directory, create a
+/// hidden file or look like a command-line option.
 fn local_name(name: &str) -> String {
     let last = name.rsplit(['/', '\\']).next().unwrap_or_default();
     match sanitize(last).trim_start_matches(['.', '-', ' ']) {
@@ -122,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_senders_name_for_a_file_stays_visible_in_the_folder() {
+    fn file_names_from_senders_are_sanitised() {
         let names = ["a b.txt", "../../.bashrc", "/etc/passwd", "..", "-rf", "x/"].map(local_name);
         assert_eq!(names, ["a b.txt", "bashrc", "passwd", "file", "rf", "file"]);
     }

@@ -1,4 +1,4 @@
-//! What holds for a group, and how people come in and go.
+//! Commands for group settings, pins, invites, joining and leaving.
 
 use cli_io::text::sanitize;
 use client::HttpError;
@@ -9,42 +9,43 @@ use super::{Controller, Outcome};
 use crate::input::Input;
 
 impl Controller {
-    /// Does what is no matter of messages or members.
-    pub(super) fn agree(&mut self, input: Input) {
+    /// Runs a command for group settings, pins, invites, joining or leaving.
+    pub(super) fn group_command(&mut self, input: Input) {
         match input {
             Input::Rename(name) => {
                 self.set(ChangeSettings { name: Some(name), ..ChangeSettings::default() });
             }
             Input::Topic(topic) if topic.is_empty() => {
                 let topic = self.model.room().and_then(|room| room.topic.clone());
-                self.model.aside(topic.unwrap_or_else(|| "nothing is said of it".into()));
+                self.model.aside(topic.unwrap_or_else(|| "no topic is set".into()));
             }
             Input::Topic(topic) => {
                 self.set(ChangeSettings { topic: Some(topic), ..ChangeSettings::default() });
             }
             Input::Leave => self.here(|controller, id| {
                 if id.kind == ConversationKind::Direct {
-                    let why = "two people cannot leave each other: /block USER, or /mute";
+                    let why = "you cannot leave a direct conversation; use /block USER or /mute";
                     return controller.failed(why.into());
                 }
-                controller.ask(move |http| async move { Outcome::Left(http.leave(id).await) });
+                controller
+                    .spawn_request(move |http| async move { Outcome::Left(http.leave(id).await) });
             }),
             Input::Pin(pinned, text) => self.here(|controller, id| {
                 let Some(seq) = controller.last_with(&text, false) else { return };
-                controller.ask(move |http| async move {
+                controller.spawn_request(move |http| async move {
                     Outcome::Set(http.pin(id, seq, pinned).await.map(drop))
                 });
             }),
             Input::Pins => {
                 let pinned = self.model.room().map(|room| room.pinned()).unwrap_or_default();
                 if pinned.is_empty() {
-                    self.model.aside("nothing is pinned".into());
+                    self.model.aside("no pinned messages".into());
                 }
                 pinned.into_iter().for_each(|line| self.model.aside(line));
             }
             Input::Invite(max_uses) => self.here(|controller, id| {
                 let invite = CreateInvite { max_uses, ..CreateInvite::default() };
-                controller.ask(move |http| async move {
+                controller.spawn_request(move |http| async move {
                     Outcome::Invited(http.invite(id, &invite).await)
                 });
             }),
@@ -58,7 +59,7 @@ impl Controller {
 
     fn set(&mut self, change: ChangeSettings) {
         self.here(|controller, id| {
-            controller.ask(move |http| async move {
+            controller.spawn_request(move |http| async move {
                 Outcome::Set(http.change_settings(id, &change).await.map(drop))
             });
         });
@@ -68,11 +69,11 @@ impl Controller {
         match outcome {
             Ok(invite) => {
                 self.model.aside(sanitize(&format!(
-                    "whoever enters this comes in: /join {}",
+                    "invite created; others can join with /join {}",
                     invite.code
                 )));
             }
-            Err(error) => self.failed(format!("no link was made: {error}")),
+            Err(error) => self.failed(format!("failed to create an invite: {error}")),
         }
     }
 }

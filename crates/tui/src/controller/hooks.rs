@@ -1,4 +1,4 @@
-//! The incoming webhooks of a room, for its admins.
+//! Commands with which a room's admins manage its incoming webhooks.
 
 use client::Http;
 use client::http::Hook;
@@ -11,8 +11,9 @@ use crate::profile::Notice;
 impl Controller {
     pub(super) fn hooks(&mut self, command: Hooks) {
         self.here(|controller, id| {
-            controller
-                .ask(move |http| async move { Outcome::Notice(run(&http, id, command).await) });
+            controller.spawn_request(move |http| async move {
+                Outcome::Notice(run(&http, id, command).await)
+            });
         });
     }
 }
@@ -20,8 +21,10 @@ impl Controller {
 async fn run(http: &Http, id: ConversationId, command: Hooks) -> Notice {
     Ok(match command {
         Hooks::List => match &http.hooks(id).await?[..] {
-            [] => "no hook posts here; /hooks add NAME makes one".to_owned(),
-            hooks => format!("hooks: {}", hooks.iter().map(words).collect::<Vec<_>>().join("; ")),
+            [] => "this room has no webhooks; use /hooks add NAME to create one".to_owned(),
+            hooks => {
+                format!("webhooks: {}", hooks.iter().map(words).collect::<Vec<_>>().join("; "))
+            }
         },
         Hooks::Add(name) => {
             let url = http.create_hook(id, &name).await?.url.unwrap_or_default();
@@ -29,7 +32,7 @@ async fn run(http: &Http, id: ConversationId, command: Hooks) -> Notice {
         }
         Hooks::Remove(hook) => {
             http.delete_hook(id, &hook).await?;
-            "the hook's URL no longer works".to_owned()
+            "webhook removed; its URL no longer works".to_owned()
         }
     })
 }

@@ -1,4 +1,4 @@
-//! What comes back from the tasks, and what the model makes of it.
+//! Applies the results of background tasks to the model.
 
 use client::http::SearchPage;
 use client::{Ack, HttpError, SendError};
@@ -11,24 +11,24 @@ use super::files::Transfer;
 use super::search::Context;
 use crate::profile::Notice;
 
-/// What came of something that took time.
+/// The result of a background task.
 pub(in super::super) enum Outcome {
     Inbox(Result<Vec<InboxEntry>, HttpError>),
     Opened(Result<GroupPayload, HttpError>),
     Named(Result<GroupPayload, HttpError>),
-    /// Others have let the user in.
+    /// Details of a conversation to which another user added this user.
     Joined(Result<GroupPayload, HttpError>),
     Changed(Result<GroupPayload, HttpError>),
-    /// Of a room that the user goes to.
+    /// The newest page of history, loaded when the user opens a room.
     Newest(ConversationId, Result<HistoryResponse, HttpError>),
-    /// Asked for by the user.
+    /// An older page of history that the user requested.
     Older(ConversationId, Result<HistoryResponse, HttpError>),
-    /// A thread, from its first message on.
+    /// A thread, starting at its first message.
     Thread(Result<HistoryResponse, HttpError>),
-    /// Who has read what, of a room that the user goes to.
+    /// The read receipts of a room that the user opened.
     Read(ConversationId, Result<ReceiptsResponse, HttpError>),
     Members(Result<Vec<MemberPayload>, HttpError>),
-    /// Something of the room or of a message. The event tells what it is now.
+    /// A change to a room or a message. The new state arrives as an event.
     Set(Result<(), HttpError>),
     Left(Result<(), HttpError>),
     Invited(Result<InviteResponse, HttpError>),
@@ -46,7 +46,7 @@ impl Controller {
                 self.opening -= 1;
                 match inbox {
                     Ok(entries) => self.listed(&entries),
-                    Err(error) => self.failed(format!("your inbox cannot be read: {error}")),
+                    Err(error) => self.failed(format!("failed to load your inbox: {error}")),
                 }
                 self.open_wanted();
             }
@@ -58,9 +58,9 @@ impl Controller {
                         self.go(n);
                     }
                     Err(error) => {
-                        // What comes next is not meant for the room from before.
+                        // Later input must not go to the previous room.
                         self.model.current = None;
-                        self.failed(format!("the conversation cannot be opened: {error}"));
+                        self.failed(format!("failed to open the conversation: {error}"));
                     }
                 }
             }
@@ -68,13 +68,13 @@ impl Controller {
             Outcome::Joined(Ok(group)) => {
                 let n = self.model.upsert(&group);
                 let title = self.model.rooms[n].title.clone();
-                self.model.aside(format!("you are in {title} now: /switch {}", n + 1));
+                self.model.aside(format!("you joined {title}; open it with /switch {}", n + 1));
             }
             Outcome::Named(Err(_)) | Outcome::Joined(Err(_)) => {}
-            // Who came and who went is told by the event.
+            // The added and removed members are reported when the event arrives.
             Outcome::Changed(Ok(group)) => drop(self.model.upsert(&group)),
             Outcome::Changed(Err(error)) => {
-                self.failed(format!("the members were not changed: {error}"))
+                self.failed(format!("failed to change the members: {error}"))
             }
             Outcome::Newest(id, Ok(page)) | Outcome::Older(id, Ok(page)) => {
                 for message in &page.messages {
@@ -82,30 +82,30 @@ impl Controller {
                 }
             }
             Outcome::Newest(_, Err(error)) => {
-                self.model.aside(format!("what was said before cannot be read: {error}"));
+                self.model.aside(format!("failed to load recent messages: {error}"));
             }
             Outcome::Older(_, Err(error)) => {
-                self.failed(format!("the history cannot be read: {error}"))
+                self.failed(format!("failed to load the history: {error}"))
             }
             Outcome::Thread(Ok(page)) => self.model.thread(&page),
             Outcome::Thread(Err(error)) => {
-                self.failed(format!("the thread cannot be read: {error}"));
+                self.failed(format!("failed to load the thread: {error}"));
             }
             Outcome::Read(id, Ok(receipts)) => self.model.receipts(id, &receipts),
-            // The ticks rise with what comes.
+            // Later receipt events still update the check marks.
             Outcome::Read(_, Err(_)) => {}
             Outcome::Members(Ok(members)) => self.list_members(&members),
             Outcome::Members(Err(error)) => {
-                self.failed(format!("the members cannot be read: {error}"))
+                self.failed(format!("failed to load the members: {error}"))
             }
             Outcome::Set(Ok(())) => {}
-            Outcome::Set(Err(error)) => self.failed(format!("nothing was changed: {error}")),
-            // The event says that the user is out.
+            Outcome::Set(Err(error)) => self.failed(format!("the change failed: {error}")),
+            // The room is removed when the event arrives.
             Outcome::Left(Ok(())) => {}
-            Outcome::Left(Err(error)) => self.failed(format!("you are still in it: {error}")),
+            Outcome::Left(Err(error)) => self.failed(format!("failed to leave the room: {error}")),
             Outcome::Invited(outcome) => self.invited(outcome),
-            Outcome::Notice(Ok(told)) => self.model.aside(cli_io::text::sanitize(&told)),
-            Outcome::Notice(Err(error)) => self.failed(format!("that was not done: {error}")),
+            Outcome::Notice(Ok(info)) => self.model.aside(cli_io::text::sanitize(&info)),
+            Outcome::Notice(Err(error)) => self.failed(format!("the command failed: {error}")),
             Outcome::Found(page) => self.found(page),
             Outcome::Jumped(context) => self.jumped(context),
             Outcome::Transfer(transfer) => self.transferred(transfer),

@@ -1,4 +1,4 @@
-//! Who the others are, and how they and the user see each other.
+//! Commands for profiles, presence, blocking, reporting and member lists.
 
 use wire::client::event::{MemberPayload, PresenceState};
 use wire::client::request::PresenceChoice;
@@ -8,28 +8,31 @@ use crate::input::Input;
 use crate::profile;
 
 impl Controller {
-    /// Does what is about people and not about a conversation.
-    pub(super) fn about_people(&mut self, input: Input) {
+    /// Runs a command for profiles, blocking, presence or the user's personal room settings.
+    pub(super) fn people_command(&mut self, input: Input) {
         match input {
-            Input::Name(name) => {
-                self.ask(|http| async { Outcome::Notice(profile::name(http, name).await) })
-            }
+            Input::Name(name) => self
+                .spawn_request(|http| async { Outcome::Notice(profile::name(http, name).await) }),
             Input::Whois(user) => {
-                self.ask(|http| async { Outcome::Notice(profile::whois(http, user).await) });
+                self.spawn_request(|http| async {
+                    Outcome::Notice(profile::whois(http, user).await)
+                });
             }
             Input::Find(begins) => {
-                self.ask(|http| async { Outcome::Notice(profile::find(http, begins).await) });
+                self.spawn_request(|http| async {
+                    Outcome::Notice(profile::find(http, begins).await)
+                });
             }
-            Input::Block { user, blocked } => self.ask(move |http| async move {
+            Input::Block { user, blocked } => self.spawn_request(move |http| async move {
                 Outcome::Notice(profile::block(http, user, blocked).await)
             }),
             Input::Top(pinned) => self.here(|controller, id| {
-                controller.ask(move |http| async move {
+                controller.spawn_request(move |http| async move {
                     Outcome::Notice(profile::pin(http, id, pinned).await)
                 });
             }),
             Input::Mute(muted) => self.here(|controller, id| {
-                controller.ask(move |http| async move {
+                controller.spawn_request(move |http| async move {
                     Outcome::Notice(profile::mute(http, id, muted).await)
                 });
             }),
@@ -37,12 +40,12 @@ impl Controller {
                 self.client.set_presence(choice);
                 self.model.bell.is_dnd = choice == PresenceChoice::Dnd;
                 let seen = match choice {
-                    PresenceChoice::Online => "there",
+                    PresenceChoice::Online => "online",
                     PresenceChoice::Away => "away",
-                    PresenceChoice::Dnd => "not to be disturbed",
+                    PresenceChoice::Dnd => "do not disturb",
                     PresenceChoice::Invisible => "offline",
                 };
-                self.model.aside(format!("others see you as {seen} on this device"));
+                self.model.aside(format!("your status on this device is now: {seen}"));
             }
             _ => {}
         }
@@ -52,20 +55,19 @@ impl Controller {
         self.here(|controller, id| {
             let Some((seq, line)) = controller.model.room().and_then(|room| room.reportable(text))
             else {
-                return controller.failed("no such message of somebody else is shown here".into());
+                return controller
+                    .failed("no matching message from another user in the loaded history".into());
             };
-            controller.ask(move |http| async move {
+            controller.spawn_request(move |http| async move {
                 let reported = http.report(id, seq, &reason, None).await;
-                Outcome::Notice(
-                    reported.map(|_| format!("the moderators have your report of {line}")),
-                )
+                Outcome::Notice(reported.map(|_| format!("reported to the moderators: {line}")))
             });
         });
     }
 
-    /// Asks for the presence of those whom the open room shows, and of nobody else.
+    /// Watches the presence of the current room's members, and stops watching all other users.
     pub(super) fn watch_members(&mut self) {
-        let members = self.model.onlookers();
+        let members = self.model.watched_members();
         if members != self.watched {
             self.client.unwatch_presence(self.watched.difference(&members).cloned());
             self.client.watch_presence(members.difference(&self.watched).cloned());
@@ -77,8 +79,8 @@ impl Controller {
         if let Some(room) =
             self.model.room().filter(|room| room.id.kind == wire::ConversationKind::Channel)
         {
-            let told = format!("{} members; a channel does not list them", room.member_count);
-            return self.model.aside(told);
+            let info = format!("{} members; channels do not list their members", room.member_count);
+            return self.model.aside(info);
         }
         let state = |member: &MemberPayload| self.model.presence_of(&member.user_id);
         let names: Vec<_> = members.iter().map(|member| words(member, state(member))).collect();

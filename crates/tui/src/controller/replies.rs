@@ -1,4 +1,4 @@
-//! Answers to a message, in the room or in a thread of its own.
+//! Commands that reply to a message, inline or in a thread.
 
 use wire::client::MessageContent;
 
@@ -20,7 +20,7 @@ impl Controller {
             Input::Thread(text) => self.here(|controller, id| {
                 let Some(seq) = controller.last_with(&text, false) else { return };
                 let root = controller.model.room().map_or(seq, |room| room.thread_of(seq));
-                controller.ask(move |http| async move {
+                controller.spawn_request(move |http| async move {
                     Outcome::Thread(http.thread(id, root, None, None, PAGE).await)
                 });
             }),
@@ -28,11 +28,11 @@ impl Controller {
         }
     }
 
-    /// The message that is answered; says so when there is none.
+    /// Returns the seq of the last message from another user, or reports an error if there is none.
     fn last_of_others(&mut self) -> Option<u64> {
         let seq = self.model.room().and_then(|room| room.last_of_others());
         if seq.is_none() {
-            self.failed("nobody else has said anything here".into());
+            self.failed("there is no message from another user to reply to".into());
         }
         seq
     }

@@ -1,4 +1,4 @@
-//! The rooms that the user is in, and the one that is opened first.
+//! Lists the user's rooms and opens the initial one.
 
 use wire::client::http::InboxEntry;
 use wire::{ConversationId, ConversationKind};
@@ -8,7 +8,7 @@ use super::{Controller, Outcome};
 impl Controller {
     pub(super) fn list_rooms(&mut self) {
         if self.model.rooms.is_empty() {
-            self.model.aside("you are in no room yet: /new NAME [USER…] or /direct USER".into());
+            self.model.aside("you have no rooms yet; use /new NAME [USER…] or /direct USER".into());
         }
         for n in 0..self.model.rooms.len() {
             let room = &self.model.rooms[n];
@@ -23,11 +23,11 @@ impl Controller {
         for entry in entries.iter().filter(|entry| entry.kind != ConversationKind::User) {
             let id = entry.conversation_id;
             self.model.listed(entry);
-            // From here on nothing is missed, whatever breaks. A client that has ended says so
-            // itself.
+            // Following guarantees that no later message is missed, even across reconnects. It
+            // fails only if the client has closed, which is reported as an event.
             let _ = self.client.follow(id, entry.head_seq);
             if entry.kind == ConversationKind::Direct {
-                self.ask(move |http| async move { Outcome::Named(http.group(id).await) });
+                self.spawn_request(move |http| async move { Outcome::Named(http.group(id).await) });
             }
         }
     }
@@ -43,7 +43,8 @@ impl Controller {
             self.open(move |http| async move { http.group(id).await });
         } else {
             self.failed(format!(
-                "{wanted:?} is no conversation of yours: say cnv_…, @user or the name of a group you are in"
+                "{wanted:?} is not one of your conversations; specify cnv_…, @user or the \
+                 name of one of your groups"
             ));
         }
     }

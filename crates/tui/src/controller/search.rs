@@ -1,4 +1,5 @@
-//! Search, and the jump to a hit. Both count as openings: the next line may depend on them.
+//! Commands that search and jump to a result. Like opening a room, both delay later input, which
+//! may depend on their outcome.
 
 use client::HttpError;
 use client::http::{Search, SearchPage};
@@ -7,16 +8,17 @@ use wire::client::event::MessagePayload;
 
 use super::{Controller, Outcome, PAGE};
 
-/// They fit a small screen.
+/// Maximum number of results, chosen to fit a small screen.
 const HITS_MAX: u16 = 10;
-/// Messages on each side of a hit.
+/// Number of messages shown before and after a result.
 const AROUND: u16 = 4;
 
-/// A hit among its neighbours.
+/// A search result with its surrounding messages.
 pub(in super::super) struct Context {
     place: (ConversationId, u64),
     around: Vec<MessagePayload>,
-    /// They are shown first. Coming later, they would push the hit off the screen.
+    /// The room's newest messages. They are added first, because adding them later would push the
+    /// result off the screen.
     newest: Vec<MessagePayload>,
 }
 
@@ -25,7 +27,7 @@ impl Controller {
         self.opening += 1;
         self.hits.clear();
         let search = Search { text, limit: Some(HITS_MAX), ..Search::default() };
-        self.ask(|http| async move { Outcome::Found(http.search(&search).await) });
+        self.spawn_request(|http| async move { Outcome::Found(http.search(&search).await) });
     }
 
     pub(super) fn found(&mut self, page: Result<SearchPage, HttpError>) {
@@ -43,11 +45,12 @@ impl Controller {
         let hit = number.checked_sub(1).and_then(|index| self.hits.get(index));
         let found = hit.and_then(|&(id, seq)| Some((self.model.find(&id.to_string())?, id, seq)));
         let Some((room, id, seq)) = found else {
-            return self.failed(format!("there is no hit {number}; /search WORDS lists them"));
+            return self
+                .failed(format!("there is no result {number}; use /search WORDS to list results"));
         };
         self.go(room);
         self.opening += 1;
-        self.ask(move |http| async move {
+        self.spawn_request(move |http| async move {
             let after = seq.saturating_sub(u64::from(AROUND) + 1);
             let around = http.history(id, None, Some(after), 2 * AROUND + 1);
             let pages = tokio::try_join!(around, http.history(id, None, None, PAGE));
@@ -68,7 +71,7 @@ impl Controller {
                 }
                 self.model.around(seq, &around);
             }
-            Err(error) => self.failed(format!("the history cannot be read: {error}")),
+            Err(error) => self.failed(format!("failed to load the history: {error}")),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! What was said, as lines of a given width. Only the lines that are looked at are made.
+//! Lays out the transcript as lines of a given width. Only the lines needed for the viewport are
+//! built.
 
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
@@ -6,8 +7,8 @@ use ratatui::text::{Line, Span};
 use super::super::model::{Delivery, DisplayedMessage, Model, ReceiptStatus, Room};
 use super::dim;
 
-/// The newest lines of the talk, in order: as many as asked for and perhaps a few more. Also whether
-/// that is all there is.
+/// Returns the newest `wanted` lines in order, possibly with a few more, and whether they are the
+/// entire transcript.
 pub(super) fn newest(model: &Model, width: usize, wanted: usize) -> (Vec<Line<'static>>, bool) {
     let mut lines = Vec::new();
     let mut is_whole = true;
@@ -22,32 +23,32 @@ pub(super) fn newest(model: &Model, width: usize, wanted: usize) -> (Vec<Line<'s
     (lines, is_whole)
 }
 
-/// How many lines the messages after `seq` take.
+/// Returns the number of lines occupied by the messages after `seq`.
 pub(super) fn lines_after(room: &Room, seq: u64, width: usize) -> usize {
     let after = room.messages.range(seq.saturating_add(1)..);
-    after.map(|(seq, message)| said(room, *seq, message).lines(width).len()).sum()
+    after.map(|(seq, message)| message_block(room, *seq, message).lines(width).len()).sum()
 }
 
-/// How many rows the lines of a text take.
+/// Returns the number of rows that `lines` occupy after wrapping.
 pub(super) fn rows(lines: &[String], width: u16) -> u16 {
     let width = usize::from(width).max(1);
     let rows = lines.iter().map(|line| wrap(line, width).len()).sum::<usize>();
     u16::try_from(rows).unwrap_or(u16::MAX)
 }
 
-/// Something that stands in the talk.
+/// An entry in the transcript.
 enum Block<'a> {
     Aside(&'a str),
-    Said(&'a DisplayedMessage, Option<ReceiptStatus>),
+    Posted(&'a DisplayedMessage, Option<ReceiptStatus>),
     Mine { body: &'a str, state: Option<&'a Delivery> },
 }
 
-/// A message in its place, and what became of it if it is the user's own.
-fn said<'a>(room: &Room, seq: u64, message: &'a DisplayedMessage) -> Block<'a> {
-    Block::Said(message, message.delivery.map(|_| room.tick(seq)))
+/// Returns the entry for a message, with its receipt status if the user sent it.
+fn message_block<'a>(room: &Room, seq: u64, message: &'a DisplayedMessage) -> Block<'a> {
+    Block::Posted(message, message.delivery.map(|_| room.tick(seq)))
 }
 
-/// Newest first.
+/// Returns the transcript's entries, newest first.
 fn blocks(model: &Model) -> Box<dyn Iterator<Item = Block<'_>> + '_> {
     let ahead = model.typed_ahead.iter().rev().map(|body| Block::Mine { body, state: None });
     let Some(room) = model.room() else {
@@ -63,7 +64,7 @@ fn blocks(model: &Model) -> Box<dyn Iterator<Item = Block<'_>> + '_> {
             return Some(Block::Aside(text));
         }
         match messages.next() {
-            Some((seq, message)) => Some(said(room, *seq, message)),
+            Some((seq, message)) => Some(message_block(room, *seq, message)),
             None => asides.next().map(|(_, text)| Block::Aside(text)),
         }
     });
@@ -77,7 +78,7 @@ impl Block<'_> {
                 let lines = wrap(&format!("* {text}"), width).into_iter();
                 lines.map(|line| Line::styled(line, dim())).collect()
             }
-            Self::Said(
+            Self::Posted(
                 DisplayedMessage { time, sender, body, delivery, replies_to, amendments, .. },
                 tick,
             ) => {
@@ -113,7 +114,8 @@ impl Block<'_> {
     }
 }
 
-/// `12:30 name text`, further lines under the text, the mark behind the last.
+/// Formats an entry as `12:30 name text`. Continuation lines align with the text, and the status
+/// mark follows the last line.
 fn entry(
     time: &str,
     who: &str,
@@ -151,7 +153,7 @@ fn entry(
     lines
 }
 
-/// Breaks at spaces, and inside words that are wider than a line. At least one line.
+/// Wraps text at spaces, and inside words that are wider than a line. Returns at least one line.
 fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let (mut line, mut used) = (String::new(), 0);
@@ -166,7 +168,7 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
             used += wide;
             continue;
         }
-        // What belongs together on the screen stays together: an emoji may be several characters.
+        // Break only between graphemes, because an emoji may consist of several characters.
         for grapheme in Span::raw(word).styled_graphemes(Style::new()) {
             let columns = Span::raw(grapheme.symbol).width();
             if used + columns > width && used > 0 {
@@ -181,7 +183,7 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// Everyone has a colour.
+/// Returns a stable colour for a user name.
 pub(super) fn color_of(name: &str) -> Color {
     const COLORS: [Color; 6] = [
         Color::Cyan,
@@ -216,10 +218,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn wrapping_loses_nothing_and_fits(text in "[a-z ☃你]{0,60}", width in 2..30usize) {
+        fn wrapping_preserves_the_text_and_fits_the_width(text in "[a-z ☃你]{0,60}", width in 2..30usize) {
             let lines = wrap(&text, width);
             prop_assert_eq!(lines.concat(), text);
-            // A space at the end may hang over.
+            // A trailing space may exceed the width.
             prop_assert!(lines.iter().all(|line| Span::raw(line.trim_end()).width() <= width));
         }
     }

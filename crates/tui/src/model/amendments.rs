@@ -1,4 +1,4 @@
-//! What became of messages: edits, deletions, reactions. And who writes right now.
+//! Edits, deletions, reactions and typing indicators.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,17 +11,17 @@ use wire::client::event::{
 
 use super::{Model, OutputLine, with_files};
 
-/// Kinds of reactions shown of one message.
+/// Maximum number of distinct reactions shown per message.
 const REACTIONS_SHOWN: usize = 8;
-/// Users who are shown as writing in one room.
+/// Maximum number of users shown as typing in one room.
 const WRITERS_MAX: usize = 20;
 
-/// What was done to a message.
+/// The changes made to a message after it was sent.
 #[derive(Default)]
 pub(in super::super) struct Amendments {
     is_edited: bool,
     is_deleted: bool,
-    /// How many users react with each.
+    /// Number of users who reacted with each emoji.
     reactions: BTreeMap<String, u32>,
 }
 
@@ -39,7 +39,7 @@ impl Amendments {
         self.is_deleted
     }
 
-    /// In a few words.
+    /// Returns a short summary, or `None` if there is nothing to show.
     pub(in super::super) fn words(&self) -> Option<String> {
         let mut words = Vec::new();
         if self.is_deleted {
@@ -54,7 +54,7 @@ impl Amendments {
 }
 
 impl Model {
-    /// A message says something else.
+    /// Applies an edit.
     pub(in super::super) fn edited(&mut self, id: ConversationId, edit: &EditedPayload) {
         let shown = self.room_mut(id).and_then(|room| room.messages.get(&edit.seq));
         let body = with_files(&edit.content.body, shown.map_or(&[], |shown| &shown.files));
@@ -65,7 +65,7 @@ impl Model {
         });
     }
 
-    /// A message is gone.
+    /// Applies a deletion.
     pub(in super::super) fn deleted(&mut self, id: ConversationId, deletion: &DeletedPayload) {
         if let Some((room, pins)) = self.room_mut(id).zip(deletion.pins.as_ref()) {
             room.pins.clone_from(pins);
@@ -77,11 +77,11 @@ impl Model {
         });
     }
 
-    /// A user reacts, or no longer does.
+    /// Applies an added or removed reaction.
     pub(in super::super) fn reacted(&mut self, id: ConversationId, reaction: &ReactionPayload) {
         let ReactionPayload { seq, sender, emoji, active, count, .. } = reaction;
         let (who, emoji) = (sanitize(sender), sanitize(emoji));
-        let what = if *active { "reacts to" } else { "no longer reacts to" };
+        let what = if *active { "reacted to" } else { "removed a reaction from" };
         self.amend(id, *seq, format!("{who} {what} message {seq}: {emoji}"), |shown| {
             if *count == 0 {
                 shown.1.reactions.remove(&emoji);
@@ -91,12 +91,13 @@ impl Model {
         });
     }
 
-    /// Changes the text and the amendments of a message, if it is here.
+    /// Changes the body and amendments of a message if it is loaded, and queues a line that
+    /// describes the change.
     fn amend(
         &mut self,
         id: ConversationId,
         seq: u64,
-        news: String,
+        output: String,
         change: impl FnOnce((&mut String, &mut Amendments)),
     ) {
         let is_here = self.room().is_some_and(|room| room.id == id);
@@ -105,10 +106,10 @@ impl Model {
         if let Some(shown) = room.messages.get_mut(&seq) {
             change((&mut shown.body, &mut shown.amendments));
         }
-        self.news.push_back(OutputLine::Aside(format!("{place}{news}")));
+        self.output.push_back(OutputLine::Aside(format!("{place}{output}")));
     }
 
-    /// A member writes, or has stopped.
+    /// Records that a member started or stopped typing.
     pub(in super::super) fn typing(
         &mut self,
         id: ConversationId,
@@ -125,19 +126,19 @@ impl Model {
         }
     }
 
-    /// Who writes in the room that is open; none: nobody.
+    /// Returns the typing indicator for the current room, or `None` if no one is typing.
     pub(in super::super) fn writing(&self, now: Instant) -> Option<String> {
         let writers = self.room()?.writers.iter().filter(|(_, until)| **until > now);
         let names: Vec<&str> = writers.map(|(who, _)| who.as_str()).collect();
         match names.as_slice() {
             [] => None,
-            [one] => Some(format!("{one} writes…")),
-            [one, other] => Some(format!("{one} and {other} write…")),
-            many => Some(format!("{} people write…", many.len())),
+            [one] => Some(format!("{one} is typing…")),
+            [one, other] => Some(format!("{one} and {other} are typing…")),
+            many => Some(format!("{} people are typing…", many.len())),
         }
     }
 
-    /// When that changes by itself.
+    /// Returns the time at which the next typing indicator expires.
     pub(in super::super) fn writing_until(&self, now: Instant) -> Option<Instant> {
         self.room()?.writers.values().filter(|until| **until > now).min().copied()
     }

@@ -1,16 +1,16 @@
-//! When the terminal rings: for a direct message or a mention, unless the user wants quiet.
+//! Rings the terminal bell for direct messages and mentions, unless the user has silenced it.
 
 use wire::client::event::MessagePayload;
 use wire::{ConversationId, ConversationKind};
 
 use super::Model;
 
-/// A burst of messages rings once.
+/// Minimum interval between rings, so that a burst of messages rings once.
 const INTERVAL_MS: u64 = 5_000;
 
 #[derive(Default)]
 pub(in super::super) struct Bell {
-    /// The screen rings, and resets it.
+    /// Whether the bell should ring. The screen rings it and clears the flag.
     pub(in super::super) is_due: bool,
     pub(in super::super) is_dnd: bool,
     is_off: bool,
@@ -23,7 +23,7 @@ impl Model {
         self.aside(format!("the bell is {}", if is_on { "on" } else { "off" }));
     }
 
-    /// Takes a live message of somebody else.
+    /// Schedules the bell if a live message from another user calls for it.
     pub(in super::super) fn ring_for(&mut self, id: ConversationId, message: &MessagePayload) {
         let is_meant = id.kind == ConversationKind::Direct
             || message.content.mentions.iter().any(|user| user == self.me.as_str());

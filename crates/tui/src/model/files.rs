@@ -1,4 +1,4 @@
-//! The files of messages, and the one that is being transferred.
+//! Attachments and the progress of the current transfer.
 
 use cli_io::text::{sanitize, sanitize_lines};
 use indicatif::DecimalBytes;
@@ -8,13 +8,13 @@ use super::{Model, OutputLine, Room};
 
 impl Model {
     pub(in super::super) fn progressed(&mut self, words: String) {
-        self.news.push_back(OutputLine::Aside(words.clone()));
+        self.output.push_back(OutputLine::Aside(words.clone()));
         self.transfer = Some(words);
     }
 }
 
 impl Room {
-    /// The last file whose name has this text.
+    /// Returns the last attachment whose name contains `text`.
     pub(in super::super) fn last_file(&self, text: &str) -> Option<&AttachmentPayload> {
         let standing = self.messages.values().filter(|shown| !shown.amendments.is_deleted());
         let mut files = standing.flat_map(|shown| &shown.files);
@@ -22,7 +22,7 @@ impl Room {
     }
 }
 
-/// A text and a line for each file, harmless to a terminal.
+/// Returns the message body followed by one line per attachment, sanitised for the terminal.
 pub(in super::super) fn with_files(body: &str, files: &[AttachmentPayload]) -> String {
     let files = files.iter().map(|file| {
         let name = sanitize(file.name.as_deref().unwrap_or_default());

@@ -1,4 +1,4 @@
-//! Which rooms there are, and who is in them.
+//! Rooms and their members.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,13 +12,13 @@ use wire::{ConversationId, ConversationKind};
 
 use super::{Model, OutputLine, ReadState, Room};
 
-/// What the direct conversation with a user is called.
+/// Returns the title of the direct conversation with `user`.
 pub(super) fn title_with(user: &str) -> String {
     format!("@{}", sanitize(user))
 }
 
 impl Model {
-    /// A conversation as it is now; its place in the list.
+    /// Adds or updates a room from the conversation's current state. Returns its index.
     pub(in super::super) fn upsert(&mut self, group: &GroupPayload) -> usize {
         let n = self.place(group.conversation_id, group.kind, group.name.as_deref());
         let me = self.me.as_str();
@@ -31,13 +31,13 @@ impl Model {
         room.epoch = room.epoch.max(group.epoch);
         room.durability = group.durability;
         room.member_count = group.member_count;
-        room.agreed(&group.settings);
+        room.apply_settings(&group.settings);
         room.members =
             group.members.iter().map(|member| (member.user_id.clone(), member.clone())).collect();
         n
     }
 
-    /// A line of the inbox.
+    /// Adds or updates a room from an inbox entry.
     pub(in super::super) fn listed(&mut self, entry: &InboxEntry) {
         let n = self.place(entry.conversation_id, entry.kind, entry.name.as_deref());
         let room = &mut self.rooms[n];
@@ -84,18 +84,18 @@ impl Model {
         self.rooms.len() - 1
     }
 
-    /// The user is in it now; its place in the list.
+    /// Records that the user joined a conversation. Returns the room's index.
     pub(in super::super) fn joined(&mut self, joined: &JoinedPayload) -> usize {
         let n = self.place(joined.conversation_id, joined.kind, joined.name.as_deref());
         let room = &mut self.rooms[n];
         room.acting_region = sanitize(&joined.acting_region);
         room.epoch = room.epoch.max(joined.epoch);
         room.member_count = joined.member_count;
-        room.agreed(&joined.settings);
+        room.apply_settings(&joined.settings);
         n
     }
 
-    /// Members came or went; what changed is told.
+    /// Applies a change of members or settings, and shows a status line for it.
     pub(in super::super) fn updated(&mut self, id: ConversationId, update: &UpdatedPayload) {
         let Some(room) = self.room_mut(id) else { return };
         room.epoch = room.epoch.max(update.epoch);
@@ -117,17 +117,19 @@ impl Model {
             }
         }
         let title = room.title.clone();
-        let mut told = room.agree(update);
+        let mut notices = room.apply_update(update);
         let came = update.added.iter().map(|added| format!("+{}", added.user_id));
         let went = update.removed.iter().map(|user| format!("-{user}"));
         let changed = sanitize(&came.chain(went).collect::<Vec<_>>().join(" "));
-        told.extend((!changed.is_empty()).then_some(changed));
-        let told: Vec<String> = told.iter().map(|words| format!("{title}: {words}")).collect();
-        told.iter().for_each(|text| room.aside(text.clone()));
-        self.news.extend(told.into_iter().map(OutputLine::Aside));
+        notices.extend((!changed.is_empty()).then_some(changed));
+        let notices: Vec<String> =
+            notices.iter().map(|words| format!("{title}: {words}")).collect();
+        notices.iter().for_each(|text| room.aside(text.clone()));
+        self.output.extend(notices.into_iter().map(OutputLine::Aside));
     }
 
-    /// What the user wants of a room, perhaps said on another device.
+    /// Applies the user's personal settings for a room, which may have been changed on another
+    /// device.
     pub(in super::super) fn configured(
         &mut self,
         id: ConversationId,
@@ -138,7 +140,7 @@ impl Model {
         }
     }
 
-    /// The user wants the room before the others, or as one of them.
+    /// Moves a room to the top of the list. The current room stays open.
     pub(in super::super) fn put_first(&mut self, id: ConversationId) {
         let open = self.room().map(|room| room.id);
         let Some(n) = self.rooms.iter().position(|room| room.id == id) else { return };

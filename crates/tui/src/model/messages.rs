@@ -1,4 +1,4 @@
-//! What was said, and what became of one's own.
+//! Messages, and the delivery status of the user's own messages.
 
 use std::collections::BTreeSet;
 
@@ -13,26 +13,26 @@ use super::amendments::Amendments;
 use super::members::title_with;
 use super::{Model, OutputLine, with_files};
 
-/// Messages kept of one room.
+/// Maximum number of messages kept per room.
 const MESSAGES_MAX: usize = 5_000;
 
-/// A message in its place.
+/// A message in a room's transcript.
 pub(in super::super) struct DisplayedMessage {
     pub(in super::super) sender: String,
     pub(in super::super) time: String,
-    /// Its lines, harmless to a terminal.
+    /// The text, sanitised for the terminal.
     pub(in super::super) body: String,
     pub(super) files: Vec<AttachmentPayload>,
-    /// One's own.
+    /// Set only for the user's own messages.
     pub(in super::super) delivery: Option<Durability>,
-    /// The message that began its thread.
+    /// Seq of the first message of its thread.
     pub(super) thread: Option<u64>,
-    /// The message that it replies to, in a few words.
+    /// A short quote of the message that it replies to.
     pub(in super::super) replies_to: Option<String>,
     pub(in super::super) amendments: Amendments,
 }
 
-/// A message on its way.
+/// A message in flight.
 pub(in super::super) struct Pending {
     pub(super) message_id: String,
     pub(in super::super) body: String,
@@ -46,8 +46,8 @@ pub(in super::super) enum Delivery {
 }
 
 impl Model {
-    /// Takes a message, live or of history. Returns whether the view of its room is to be asked
-    /// for: the room is new, or another owner serves it.
+    /// Adds a message received live or from history. Returns whether the room's details should be
+    /// fetched, because the room is new or has a new shard owner.
     pub(in super::super) fn message(
         &mut self,
         id: ConversationId,
@@ -60,14 +60,14 @@ impl Model {
         let time = self.clock(message.ts_ms);
         let mine = message.sender == self.me.as_str();
         let room = &mut self.rooms[n];
-        // Its view may not be here yet.
+        // The conversation's details may not have arrived yet.
         if id.kind == ConversationKind::Direct && !mine {
             room.title = title_with(&message.sender);
         }
         let view_is_stale = live && message.epoch > room.epoch;
         room.epoch = room.epoch.max(message.epoch);
         if let Some(shown) = room.messages.get_mut(&message.seq) {
-            // History shows messages as they are now.
+            // History contains the current version of each message.
             if !live {
                 (shown.body, shown.amendments) = (body_of(message), Amendments::of(message));
             }
@@ -92,14 +92,14 @@ impl Model {
         };
         room.writers.remove(&shown.sender);
         let is_muted = !here && message.ts_ms < room.muted_until_ms;
-        // One's own was told when it became durable.
+        // The user's own message has already been printed if its ack arrived first.
         if !is_muted && pending.as_ref().is_none_or(|pending| pending.state == Delivery::Sending) {
             let (time, sender) = (shown.time.clone(), shown.sender.clone());
             let words = shown.amendments.words().map(|words| format!("({words})"));
             let parts = [shown.replies_to.clone(), Some(shown.body.clone()), words];
             let parts = parts.into_iter().flatten().filter(|part| !part.is_empty());
             let body = parts.collect::<Vec<_>>().join(" ");
-            self.news.push_back(match pending {
+            self.output.push_back(match pending {
                 Some(_) => OutputLine::Delivered {
                     seq: message.seq,
                     time,
@@ -124,7 +124,7 @@ impl Model {
         view_is_stale || self.rooms.len() > known
     }
 
-    /// Tells what was said in a thread.
+    /// Shows the messages of a thread.
     pub(in super::super) fn thread(&mut self, page: &HistoryResponse) {
         for message in &page.messages {
             let (time, sender) = (self.clock(message.ts_ms), sanitize(&message.sender));
@@ -132,11 +132,11 @@ impl Model {
             self.aside(format!("{begins} {time} {sender}: {}", body_of(message)));
         }
         if page.has_more {
-            self.aside("and more before".into());
+            self.aside("(older messages not shown)".into());
         }
     }
 
-    /// The members of the room whom a text names: `@bob`.
+    /// Returns the members of the current room that `body` mentions, such as `@bob`.
     pub(in super::super) fn mentioned(&self, body: &str) -> Vec<String> {
         let Some(room) = self.room() else { return Vec::new() };
         let names = body.split_whitespace().filter_map(|word| word.strip_prefix('@'));
@@ -147,7 +147,7 @@ impl Model {
         named.map(str::to_owned).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// One's own message goes on its way.
+    /// Records the user's own message as in flight. Returns its message ID.
     pub(in super::super) fn sending(
         &mut self,
         id: ConversationId,
@@ -166,7 +166,7 @@ impl Model {
         message_id
     }
 
-    /// What became of it.
+    /// Records the ack or error for the user's own message.
     pub(in super::super) fn sent(
         &mut self,
         id: ConversationId,
@@ -175,7 +175,7 @@ impl Model {
     ) {
         let time = outcome.as_ref().ok().map(|ack| self.clock(ack.ts_ms)).unwrap_or_default();
         let Some(room) = self.rooms.iter_mut().find(|room| room.id == id) else { return };
-        // It may have been shown back before its ack.
+        // The message may have been delivered back to this client before its ack.
         let at = room.pending.iter().position(|pending| pending.message_id == message_id);
         let Some(at) = at else { return };
         match outcome {
@@ -183,7 +183,7 @@ impl Model {
                 let pending = &mut room.pending[at];
                 let (seq, durability) = (ack.seq, ack.durability);
                 pending.state = Delivery::Durable { seq, durability };
-                self.news.push_back(OutputLine::Delivered {
+                self.output.push_back(OutputLine::Delivered {
                     seq,
                     time,
                     body: pending.body.clone(),
@@ -194,13 +194,13 @@ impl Model {
                 let body = sanitize(&room.pending.remove(at).body);
                 let text = format!("✗ not sent: {body} ({})", sanitize(&why));
                 room.aside(text.clone());
-                self.news.push_back(OutputLine::Aside(text));
+                self.output.push_back(OutputLine::Aside(text));
             }
         }
     }
 }
 
-/// A hook chooses its name freely, so the mark comes first.
+/// Returns the sender's display name. A webhook can choose any name, so the bot marker comes first.
 pub(super) fn sender_of(message: &MessagePayload) -> String {
     let name = sanitize(message.username.as_ref().unwrap_or(&message.sender));
     if message.bot { format!("[bot] {name}") } else { name }

@@ -1,4 +1,4 @@
-//! Who is there.
+//! User presence.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +13,14 @@ impl Model {
         self.presences.insert(presence.user_id, presence.state);
     }
 
-    /// How a user is, the own one too: as others see them.
+    /// Returns a user's presence as others see it. This also applies to the local user.
     pub(in super::super) fn presence_of(&self, user: &str) -> PresenceState {
         self.presences.get(user).copied().unwrap_or(PresenceState::Offline)
     }
 
-    /// Whose presence the open room shows: at most half of those whom a session may watch.
-    pub(in super::super) fn onlookers(&self) -> BTreeSet<UserId> {
+    /// Returns the current room's members whose presence is shown, up to half of the per-session
+    /// watch limit.
+    pub(in super::super) fn watched_members(&self) -> BTreeSet<UserId> {
         let members = self.room().into_iter().flat_map(|room| room.members.keys());
         members.take(PRESENCE_WATCHES / 2).filter_map(|user| UserId::new(user).ok()).collect()
     }

@@ -1,4 +1,4 @@
-//! Who has read what.
+//! Read and delivery receipts.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use wire::client::http::ReceiptsResponse;
 
 use super::{Model, Room};
 
-/// How far the members of a room are.
+/// The read and delivery cursors of a room's members.
 #[derive(Default)]
 pub(in super::super) struct ReadState {
-    /// All up to it the user has read, on whatever device.
+    /// The highest seq that the user has read on any device.
     own: u64,
     others: BTreeMap<String, Cursors>,
 }
@@ -22,19 +22,19 @@ struct Cursors {
     delivered: u64,
 }
 
-/// What became of a message that is durable.
+/// The receipt status of a durable message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in super::super) enum ReceiptStatus {
-    /// Nobody else has it yet.
+    /// No other member has received the message yet.
     Sent,
-    /// Somebody else's device has got it.
+    /// Another member's device has received the message.
     Delivered,
-    /// Read by so many of the others, and whether these are all.
+    /// The message was read by `by` other members. `all` is set if that is all of them.
     Read { by: usize, all: bool },
 }
 
 impl Model {
-    /// A member, perhaps the user on another device, has read or got something.
+    /// Applies a read or delivery receipt, which may come from another of the user's own devices.
     pub(in super::super) fn receipt(&mut self, id: ConversationId, receipt: &ReceiptPayload) {
         let is_own = receipt.user_id == self.me.as_str();
         let Some(room) = self.room_mut(id) else { return };
@@ -46,7 +46,7 @@ impl Model {
         }
     }
 
-    /// How far everybody was when the room was opened.
+    /// Applies the receipts fetched when the room was opened.
     pub(in super::super) fn receipts(&mut self, id: ConversationId, receipts: &ReceiptsResponse) {
         let me = self.me.clone();
         let Some(room) = self.room_mut(id) else { return };
@@ -56,7 +56,7 @@ impl Model {
         }
     }
 
-    /// The user sees the end of the room. Returns how far they have read, if that is news.
+    /// Marks the current room as read. Returns the new read position if it advanced.
     pub(in super::super) fn seen(&mut self) -> Option<(ConversationId, u64)> {
         let room = self.rooms.get_mut(self.current?)?;
         let last = room.last_seq().filter(|last| *last > room.reading.own)?;
@@ -82,7 +82,7 @@ impl Room {
         }
     }
 
-    /// What became of the user's own message with this seq.
+    /// Returns the receipt status of the user's own message with this seq.
     pub(in super::super) fn tick(&self, seq: u64) -> ReceiptStatus {
         let others =
             self.reading.others.iter().filter(|(user, _)| self.members.contains_key(*user));
@@ -91,7 +91,7 @@ impl Room {
             by += usize::from(cursors.read >= seq);
             delivered |= cursors.delivered >= seq;
         }
-        // Who came later has not been asked to read it.
+        // Members who joined after the message are not expected to read it.
         let readers = self.members.values().filter(|member| member.joined_seq <= seq).count();
         match by {
             0 if delivered => ReceiptStatus::Delivered,
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ticks_rise_with_what_others_read_and_another_device_clears_the_badge() {
+    fn receipts_update_the_status_and_another_device_clears_the_unread_count() {
         let mut model =
             Model::new(UserId::new("ann").unwrap(), TenantId::new("demo").unwrap(), UtcOffset::UTC);
         let id = ConversationId::from_bytes(&[0x11; 23]).unwrap();

@@ -1,4 +1,4 @@
-//! Hits, and the messages around one.
+//! Search results and their surrounding messages.
 
 use cli_io::text::sanitize;
 use client::http::SearchPage;
@@ -16,9 +16,9 @@ impl Model {
             let line = format!("{number}. {title} {day} {}: {}", hit.sender, hit.marked("«", "»"));
             self.aside(sanitize(&line));
         }
-        let end = if page.hits.is_empty() { "nothing was found" } else { "/jump N goes there" };
-        let older = if page.next.is_some() { "; add words to reach older hits" } else { "" };
-        let gaps = if page.complete { "" } else { "; not all could be searched just now" };
+        let end = if page.hits.is_empty() { "no results" } else { "use /jump N to open a result" };
+        let older = if page.next.is_some() { "; add more words to find older results" } else { "" };
+        let gaps = if page.complete { "" } else { "; the results may be incomplete" };
         self.aside(format!("{end}{older}{gaps}"));
     }
 

@@ -1,4 +1,4 @@
-//! What the members of a room agree on, and what they have pinned.
+//! Group settings and pinned messages.
 
 use cli_io::text::sanitize;
 use wire::client::event::{SettingsPayload, UpdatedPayload};
@@ -6,18 +6,18 @@ use wire::client::event::{SettingsPayload, UpdatedPayload};
 use super::{DisplayedMessage, Room};
 
 impl Room {
-    /// As it is now.
-    pub(super) fn agreed(&mut self, settings: &SettingsPayload) {
+    /// Sets the topic and pins from the group's current settings.
+    pub(super) fn apply_settings(&mut self, settings: &SettingsPayload) {
         self.topic = settings.topic.as_deref().map(sanitize);
         self.pins.clone_from(&settings.pins);
     }
 
-    /// Takes what changed, and says it in words.
-    pub(super) fn agree(&mut self, update: &UpdatedPayload) -> Vec<String> {
+    /// Applies a settings update and returns a description of each change.
+    pub(super) fn apply_update(&mut self, update: &UpdatedPayload) -> Vec<String> {
         let mut words = Vec::new();
         if let Some(name) = &update.name {
             let title = format!("#{}", sanitize(name));
-            words.push(format!("is now {title}"));
+            words.push(format!("renamed to {title}"));
             self.title = title;
         }
         if let Some(topic) = &update.topic {
@@ -26,18 +26,19 @@ impl Room {
         }
         if let Some(pins) = &update.pins {
             let known = std::mem::replace(&mut self.pins, pins.clone());
-            let who = sanitize(update.by.as_deref().unwrap_or("somebody"));
+            let who = sanitize(update.by.as_deref().unwrap_or("someone"));
             let (new, gone) = (
                 pins.iter().find(|pin| !known.contains(pin)),
                 known.iter().find(|pin| !pins.contains(pin)),
             );
-            words.extend(new.map(|seq| format!("{who} has pinned: {}", self.line(*seq))));
-            words.extend(gone.map(|seq| format!("{who} has unpinned: {}", self.line(*seq))));
+            words.extend(new.map(|seq| format!("{who} pinned: {}", self.line(*seq))));
+            words.extend(gone.map(|seq| format!("{who} unpinned: {}", self.line(*seq))));
         }
         words
     }
 
-    /// The number of the last message with this text, of the user alone or of anybody.
+    /// Returns the seq of the last message that contains `text`. If `mine` is set, only the user's
+    /// own messages match.
     pub(in super::super) fn last_with(&self, text: &str, mine: bool) -> Option<u64> {
         let is_meant = |shown: &DisplayedMessage| {
             !shown.amendments.is_deleted()
@@ -48,13 +49,14 @@ impl Room {
         latest.find(|(_, shown)| is_meant(shown)).map(|(seq, _)| *seq)
     }
 
-    /// The number of the last message that is not the user's own.
+    /// Returns the seq of the last message from another user.
     pub(in super::super) fn last_of_others(&self) -> Option<u64> {
         let mut latest = self.messages.iter().rev();
         latest.find(|(_, shown)| shown.delivery.is_none()).map(|(seq, _)| *seq)
     }
 
-    /// The last message of somebody else with this text: its number, and it as a line.
+    /// Returns the seq and the formatted line of the last message from another user that contains
+    /// `text`.
     pub(in super::super) fn reportable(&self, text: &str) -> Option<(u64, String)> {
         let (seq, _) = self.messages.iter().rfind(|(_, shown)| {
             shown.delivery.is_none() && !shown.amendments.is_deleted() && shown.body.contains(text)
@@ -62,17 +64,18 @@ impl Room {
         Some((*seq, self.line(*seq)))
     }
 
-    /// The number of the message that began the thread of this one, or would begin it.
+    /// Returns the seq of the first message in this message's thread, or `seq` itself if it is not
+    /// in a thread.
     pub(in super::super) fn thread_of(&self, seq: u64) -> u64 {
         self.messages.get(&seq).and_then(|shown| shown.thread).unwrap_or(seq)
     }
 
-    /// What is pinned, a line each.
+    /// Returns one line per pinned message.
     pub(in super::super) fn pinned(&self) -> Vec<String> {
         self.pins.iter().map(|seq| self.line(*seq)).collect()
     }
 
-    /// The beginning of a message, before a reply to it.
+    /// Returns a shortened quote of a message, to show before a reply to it.
     pub(super) fn quote(&self, seq: u64) -> String {
         const SHOWN: usize = 40;
         let line = self.line(seq).replace('\n', " ");
@@ -83,7 +86,7 @@ impl Room {
     fn line(&self, seq: u64) -> String {
         match self.messages.get(&seq) {
             Some(shown) => format!("{}: {}", shown.sender, shown.body),
-            None => format!("message {seq}, further back"),
+            None => format!("message {seq} (not loaded)"),
         }
     }
 }

@@ -46,7 +46,7 @@ fn ack(seq: u64) -> Ack {
 }
 
 #[test]
-fn ones_own_message_is_told_once_whichever_comes_first() {
+fn an_own_message_is_printed_once_whether_ack_or_delivery_comes_first() {
     for ack_first in [true, false] {
         let mut model = model();
         let cmid = ClientMsgId::new("x").unwrap();
@@ -60,7 +60,7 @@ fn ones_own_message_is_told_once_whichever_comes_first() {
             model.message(id(1), &shown_back, true);
             model.sent(id(1), &message_id, Ok(&ack(1)));
         }
-        let told: Vec<_> = model.news().collect();
+        let told: Vec<_> = model.output().collect();
         let delivered = OutputLine::Delivered {
             seq: 1,
             time: "12:30".into(),
@@ -74,12 +74,12 @@ fn ones_own_message_is_told_once_whichever_comes_first() {
 }
 
 #[test]
-fn a_message_elsewhere_is_unread_until_the_user_goes_there() {
+fn a_message_in_another_room_is_unread_until_that_room_is_opened() {
     let mut model = model();
     model.message(id(2), &message(1, "cid", "a", "psst\x1b[2J"), true);
     model.message(id(2), &message(1, "cid", "a", "psst"), true);
     assert_eq!(model.rooms[1].unread, 1);
-    let told: Vec<_> = model.news().collect();
+    let told: Vec<_> = model.output().collect();
     assert!(
         matches!(&told[..], [OutputLine::Message { room: Some(room), body, .. }] if room == "#room2" && !body.contains('\x1b'))
     );
@@ -91,20 +91,20 @@ fn a_message_elsewhere_is_unread_until_the_user_goes_there() {
 }
 
 #[test]
-fn comings_and_goings_are_told_and_a_room_that_is_left_is_gone() {
+fn member_changes_are_shown_and_a_left_room_is_removed() {
     let mut model = model();
     let update = json!({"ver": 5, "epoch": 1, "by": "ann", "removed": ["bob"],
         "added": [{"user_id": "cid", "role": "member"}], "member_count": 2});
     model.updated(id(1), &serde_json::from_value(update).unwrap());
     assert_eq!(model.rooms[0].members.keys().collect::<Vec<_>>(), ["ann", "cid"]);
-    assert!(model.news().any(|news| news == OutputLine::Aside("#room1: +cid -bob".into())));
+    assert!(model.output().any(|output| output == OutputLine::Aside("#room1: +cid -bob".into())));
     model.left(id(1));
     assert_eq!((model.current, model.rooms.len()), (None, 1));
     model.left(id(1));
 }
 
 #[test]
-fn a_message_that_is_refused_says_why_where_it_would_stand() {
+fn a_rejected_message_is_replaced_by_its_error() {
     let mut model = model();
     let message_id = model.sending(id(1), &ClientMsgId::new("x").unwrap(), "hi");
     model.sent(id(1), &message_id, Err("not_a_member: no".into()));
@@ -115,7 +115,7 @@ fn a_message_that_is_refused_says_why_where_it_would_stand() {
 }
 
 #[test]
-fn a_reply_shows_what_it_answers_and_names_whom_it_means() {
+fn a_reply_quotes_its_parent_and_mentions_match_members() {
     let mut model = model();
     model.message(id(1), &message(1, "bob", "a", "who lights\nthe lamp?"), true);
     let mut reply = message(2, "ann", "b", "I do");
@@ -129,7 +129,7 @@ fn a_reply_shows_what_it_answers_and_names_whom_it_means() {
 }
 
 #[test]
-fn a_room_that_is_wanted_first_comes_first_and_the_open_one_stays_open() {
+fn a_pinned_room_moves_to_the_top_and_the_current_room_stays_open() {
     let mut model = model();
     model.put_first(id(2));
     let titles: Vec<_> = model.rooms.iter().map(|room| room.title.as_str()).collect();
@@ -137,18 +137,18 @@ fn a_room_that_is_wanted_first_comes_first_and_the_open_one_stays_open() {
 }
 
 #[test]
-fn a_higher_epoch_asks_once_where_the_room_is_served_now() {
+fn a_higher_epoch_triggers_one_refresh_of_the_room() {
     let mut model = model();
     let mut taken_over = message(1, "bob", "a", "hi");
     assert!(!model.message(id(1), &taken_over, true), "nothing has changed");
     (taken_over.seq, taken_over.epoch) = (2, 7);
     assert!(model.message(id(1), &taken_over, true));
     taken_over.seq = 3;
-    assert!(!model.message(id(1), &taken_over, true), "it was asked for already");
+    assert!(!model.message(id(1), &taken_over, true), "the refresh was already requested");
 }
 
 #[test]
-fn what_becomes_of_a_message_is_shown_with_it() {
+fn edits_and_reactions_are_shown_with_their_message() {
     let mut model = model();
     model.message(id(1), &message(1, "bob", "m1", "helo"), true);
     let change = |more: serde_json::Value| {
@@ -170,12 +170,14 @@ fn what_becomes_of_a_message_is_shown_with_it() {
     let shown = &model.rooms[0].messages[&1];
     assert_eq!((shown.body.as_str(), shown.amendments.words()), ("", Some("deleted".into())));
     assert!(
-        model.news().any(|news| news == OutputLine::Aside("bob edited message 1: hello".into()))
+        model
+            .output()
+            .any(|output| output == OutputLine::Aside("bob edited message 1: hello".into()))
     );
 }
 
 #[test]
-fn who_writes_is_shown_until_they_send_or_for_a_while() {
+fn a_typing_indicator_ends_on_send_or_expiry() {
     let mut model = model();
     let now = Instant::now();
     let typing = |user: &str| {
@@ -184,9 +186,9 @@ fn who_writes_is_shown_until_they_send_or_for_a_while() {
     };
     model.typing(id(1), &typing("bob"), now);
     model.typing(id(1), &typing("cid"), now);
-    assert_eq!(model.writing(now).as_deref(), Some("bob and cid write…"));
+    assert_eq!(model.writing(now).as_deref(), Some("bob and cid are typing…"));
     model.message(id(1), &message(1, "bob", "m1", "hi"), true);
-    assert_eq!(model.writing(now).as_deref(), Some("cid writes…"));
+    assert_eq!(model.writing(now).as_deref(), Some("cid is typing…"));
     let until = model.writing_until(now).unwrap();
     assert_eq!((model.writing(until), model.writing_until(until)), (None, None));
 }

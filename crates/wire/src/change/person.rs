@@ -68,7 +68,7 @@ pub struct Configured {
 pub struct Listed {
     /// The initial letter of every name and id in this directory.
     pub letter: char,
-    /// The user.
+    /// The listed user.
     pub user: UserId,
     /// The current display name, which may start with a different letter.
     pub display_name: SmolStr,

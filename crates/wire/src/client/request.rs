@@ -122,7 +122,8 @@ pub struct RequestError {
 /// The envelope of every client frame.
 #[derive(Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ClientEnvelope"))]
-pub(crate) struct RawEnvelope<'a> {
+#[doc(hidden)] // Public only for schema generation.
+pub struct RawEnvelope<'a> {
     /// Echoed as `re` in the response.
     #[serde(borrow, default)]
     #[cfg_attr(feature = "schema", schemars(length(max = limits::REQUEST_ID_CHARS)))]

@@ -5,9 +5,9 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use wire::{TenantId, UserId};
 
@@ -44,7 +44,7 @@ impl Default for RegionalRates {
 
 impl RegionalRates {
     fn accounts(&self) -> MutexGuard<'_, HashMap<Key, Account>> {
-        self.accounts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.accounts.lock()
     }
 
     pub(crate) fn set_alone(&self, is_alone: bool) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use conversation::delivery::Delivered as _;
-use conversation::delivery::cursor::{ChangeAt, Has};
+use conversation::delivery::cursor::{ChangeAt, ReceivedUpTo};
 use futures_util::future::join_all;
 use wire::change::Event;
 use wire::command::{Delivery, Refusal};
@@ -27,7 +27,7 @@ pub(super) async fn since(
     (stream, head_ver): (ConversationId, u64),
     since_ms: u64,
 ) -> Result<Vec<(ConversationId, Leave)>, Refusal> {
-    let mut ver = search(shared, stream, head_ver, Has::Until { ts_ms: since_ms }).await?;
+    let mut ver = search(shared, stream, head_ver, ReceivedUpTo::Until { ts_ms: since_ms }).await?;
     let mut noted = BTreeMap::new();
     while ver < head_ver {
         let page = changes(shared, stream, ver, HISTORY_PAGE_MAX).await?;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use conversation::delivery::cursor::{ChangeAt, Cursor, Has, Missing, NAMED_MAX};
+use conversation::delivery::cursor::{ChangeAt, Cursor, Missing, NAMED_MAX, ReceivedUpTo};
 use futures_util::StreamExt as _;
 use futures_util::stream;
 use wire::ConversationId;
@@ -71,7 +71,7 @@ pub(super) async fn search(
     shared: &Arc<Shared>,
     conversation: ConversationId,
     up_to: u64,
-    has: Has,
+    has: ReceivedUpTo,
 ) -> Result<u64, Refusal> {
     let (mut last_seen, mut first_missing) = (0, up_to + 1);
     while last_seen + 1 < first_missing && up_to + 1 - first_missing <= SYNC_CHANGES {

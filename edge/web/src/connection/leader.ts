@@ -1,4 +1,5 @@
-// The tab that holds the lock runs the SDK's client, with the socket and the outbox, for all tabs.
+// The leader is the tab that holds the lock. It runs the SDK client, with its socket and outbox, on
+// behalf of all tabs.
 
 import { Client, type ClientEvent, type HearthError, type TokenSource } from "@hearth/client";
 import { IndexedDbStore } from "@hearth/client/indexeddb";
@@ -14,7 +15,7 @@ export function deviceId(): string {
 
 export class Leader {
   private readonly client: Client;
-  /** The last word on each watched user, for tabs that open later. */
+  /** The latest presence event for each watched user, for tabs that open later. */
   private readonly presence = new Map<string, ClientEvent>();
 
   constructor(
@@ -47,7 +48,8 @@ export class Leader {
     } else if (message.kind === "enqueue") {
       const { id, operation } = message;
       const { queued, acked } = client.enqueue(operation, { id });
-      // A slow disk can take longer than the mesh. Either one keeps the words.
+      // A slow disk can take longer than the server. Either confirmation means that the message is
+      // safe.
       Promise.any([queued, acked])
         .catch(() => queued)
         .then(
@@ -58,7 +60,10 @@ export class Leader {
     }
   }
 
-  /** Another tab leads now. This client's last events would contradict it. */
+  /**
+   * Steps down because another tab has become the leader. This client's final events are
+   * suppressed, since they would contradict the new leader's.
+   */
   resign(): void {
     this.post = () => {};
     void this.client.close();

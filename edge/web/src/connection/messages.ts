@@ -1,8 +1,8 @@
-// What the tabs of one account say to each other.
+// The messages exchanged between the tabs of one account.
 
 import type { Client, ClientEvent, Failure, Operation } from "@hearth/client";
 
-/** The client's methods that any tab may call. None has an answer. */
+/** The client methods that any tab may call. None of them returns a result. */
 export type Method =
   | "follow"
   | "retry"
@@ -22,5 +22,5 @@ export type TabMessage =
   | { kind: "elected" }
   | { kind: "event"; event: ClientEvent }
   | { kind: "queued"; id: string; error?: Failure }
-  // To all.
+  // To all tabs.
   | { kind: "signed-out" };

@@ -1,4 +1,5 @@
-// The signed-in user's ways to the mesh. They are set once: another account means a new page load.
+// The signed-in user's connections to the mesh. They are set once, because switching accounts
+// reloads the page.
 
 import { Http, type State, type TokenSource } from "@hearth/client";
 import { computed, signal } from "@preact/signals";
@@ -38,7 +39,10 @@ export async function signOut(): Promise<void> {
   await erase(account).finally(() => tabs.post({ kind: "signed-out" }));
 }
 
-/** Callers share one token, and one request for the next. A failed renewal keeps the old token. */
+/**
+ * Returns a token source whose callers share one token and one renewal request. A failed renewal
+ * keeps the old token.
+ */
 function tokenSource(): TokenSource {
   let token: string | undefined;
   let next: Promise<string> | undefined;

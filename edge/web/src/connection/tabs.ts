@@ -1,5 +1,6 @@
-// One socket for all tabs. A Web Lock elects the leader; a BroadcastChannel carries the rest.
-// The model talks to this class alone, and never knows whether its tab leads.
+// Shares one socket among all tabs. A Web Lock elects the leader, and a BroadcastChannel carries
+// the messages between tabs. The model uses only this class and never knows whether its tab is the
+// leader.
 
 import {
   type Client,
@@ -14,13 +15,15 @@ import type { Method, TabMessage } from "./messages.ts";
 
 export interface Listener {
   event(event: ClientEvent): void;
-  /** A new client runs. It knows nothing of what this tab follows and watches. */
+  /**
+   * Called when a new client has started. It does not yet know what this tab follows and watches.
+   */
   elected(): void;
   signedOut(): void;
 }
 
 const UNCONFIRMED_MAX = 64;
-/** A leader that answers nothing for so long is frozen, and loses the lock. */
+/** A leader that does not respond for this long is considered frozen and loses the lock. */
 const ANSWER_TIMEOUT_MS = 10_000;
 
 export class Tabs {
@@ -28,7 +31,9 @@ export class Tabs {
   private leader?: Leader;
   private candidacy?: AbortController;
   private watchdog?: number;
-  /** Operations that no leader has stored yet. The next leader gets them under the same id. */
+  /**
+   * Operations that no leader has stored yet. They are resent to the next leader with the same id.
+   */
   private readonly unconfirmed = new Map<
     string,
     { operation: Operation } & PromiseWithResolvers<void>
@@ -50,10 +55,10 @@ export class Tabs {
     this.post({ kind: "call", method, args });
   }
 
-  /** Resolves when the operation rests in the outbox. */
+  /** Resolves once the operation is stored in the outbox. */
   async enqueue(operation: Operation, id = newMessageId()): Promise<void> {
     if (this.unconfirmed.size >= UNCONFIRMED_MAX) {
-      throw new HearthError({ code: "outbox_full", message: "the leading tab does not answer" });
+      throw new HearthError({ code: "outbox_full", message: "the leader tab is not responding" });
     }
     const queued = this.unconfirmed.get(id) ?? Promise.withResolvers<void>();
     this.unconfirmed.set(id, { operation, ...queued });
@@ -62,21 +67,24 @@ export class Tabs {
     return queued.promise;
   }
 
-  /** Tells every tab, this one included. */
+  /** Sends a message to every tab, including this one. */
   post(message: TabMessage): void {
     this.channel.postMessage(message);
-    // Later, so that the client is never called from inside one of its own events.
+    // Deferred, so that the client is never called from inside one of its own event handlers.
     queueMicrotask(() => this.receive(message));
   }
 
-  /** Replaces a client that has closed, in whichever tab it ran. */
+  /** Replaces a client that has closed, regardless of the tab in which it ran. */
   reconnect(): void {
     this.leader?.resign();
     this.leader = undefined;
     this.stand({ steal: true });
   }
 
-  /** Leads once it has the lock, until the tab closes or another one steals it. */
+  /**
+   * Requests the lock. Once it is granted, this tab leads until it closes or another tab steals the
+   * lock.
+   */
   private stand({ steal = false } = {}): void {
     this.candidacy?.abort();
     this.candidacy = new AbortController();

@@ -1,4 +1,5 @@
-// Who uses this tab, and where their tokens come from. Identity tokens stay in memory.
+// The account used in this tab and the source of its tokens. Identity tokens are kept only in
+// memory.
 
 import { signal } from "@preact/signals";
 import { recall, remember } from "../storage/local.ts";
@@ -6,28 +7,34 @@ import { edgeUrls, type Issuer } from "./config.ts";
 
 export interface Account {
   user: string;
-  /** What the provider calls the user. It fills an empty profile. */
+  /** The user's name at the identity provider. Used to fill an empty profile. */
   name?: string;
   /** Absent after a dev login. */
   issuer?: Issuer;
-  /** Chosen at a dev login. */
+  /** The roles chosen at a dev login. */
   roles?: string[];
 }
 
-/** True when the provider gives no more tokens. Outbox and drafts wait for the next sign-in. */
+/**
+ * True if the provider no longer issues tokens. The outbox and drafts are kept for the next
+ * sign-in.
+ */
 export const signInExpired = signal(false);
 
-/** The token of the sign-in, until the connection takes it. */
+/** The token obtained at sign-in, kept until the connection uses it. */
 let firstToken: string | undefined;
 
-/** The prefix of everything that this browser keeps for an account. */
+/** Returns the key prefix of everything that this browser stores for an account. */
 export function scopeOf({ user, issuer }: Account): string {
-  // Two tenants may share a provider, each with a client of its own.
+  // Two tenants may share a provider, each with its own client id.
   const source = issuer ? `${issuer.issuer} ${issuer.client_id}` : "dev";
   return `hearth/${encodeURIComponent(source)}/${encodeURIComponent(user)}/`;
 }
 
-/** A tab keeps its own account, so two people can share a browser. A new tab takes the latest. */
+/**
+ * Returns this tab's account. Each tab has its own, so that two people can share a browser. A new
+ * tab uses the most recent account.
+ */
 export function lastAccount(): Account | undefined {
   const account = recall<Account>("account", "sessionStorage") ?? recall<Account>("account");
   remember("account", account, "sessionStorage");
@@ -54,7 +61,7 @@ export async function freshToken(account: Account): Promise<string> {
   return (await import("./oidc.ts")).refresh(account.issuer, scopeOf(account));
 }
 
-/** Removes all that this browser keeps for the account. */
+/** Removes everything that this browser stores for the account. */
 export async function erase(account: Account): Promise<void> {
   const scope = scopeOf(account);
   remember("account", undefined);
@@ -62,7 +69,7 @@ export async function erase(account: Account): Promise<void> {
   await wipe(scope);
   if (!account.issuer) return;
   await (await import("./oidc.ts")).revoke(account.issuer, scope);
-  // Open tabs have written on while the provider was asked.
+  // Open tabs may have written more data during the revocation request.
   await wipe(scope);
 }
 
@@ -73,7 +80,9 @@ async function wipe(scope: string): Promise<void> {
   for (const key of Object.keys(localStorage)) if (key.startsWith(scope)) remember(key, undefined);
 }
 
-/** From any edge, because the page's own may be dead. */
+/**
+ * Requests a dev token from each edge in turn, because the edge that served the page may be down.
+ */
 async function devToken({ user, roles }: Account): Promise<string> {
   const headers = { "Content-Type": "application/json" };
   const request = { method: "POST", headers, body: JSON.stringify({ user, roles }) };

@@ -1,4 +1,5 @@
-// The edge's `/v1/config`. The last answer is kept, so the page finds other edges when its own is gone.
+// The edge's `/v1/config`. The last response is stored, so that the page can find other edges when
+// its own is down.
 
 import type { ConfigResponse, IssuerEntry } from "@hearth/client";
 import { stored } from "../storage/local.ts";
@@ -12,16 +13,16 @@ export async function refreshConfig(): Promise<void> {
     const response = await fetch("/v1/config", { signal: AbortSignal.timeout(10_000) });
     if (response.ok) config.value = await response.json();
   } catch {
-    // Offline: the last answer stands. Without one, the sign-in view says so.
+    // Offline: keep the last response. If there is none, the sign-in view reports the error.
   }
 }
 
-/** The page hides what its edge does not offer. */
+/** Returns whether the edge offers a feature. The page hides features that are not offered. */
 export function offers(feature: string): boolean {
   return config.value?.features.includes(feature) ?? false;
 }
 
-/** The page's own edge comes first. */
+/** Returns the URLs of all edges, starting with the one that served the page. */
 export function edgeUrls(): string[] {
   return [...new Set([location.origin, ...(config.value?.edges ?? []).map(({ url }) => url)])];
 }

@@ -1,5 +1,5 @@
-// Sign-in at an OpenID provider: authorization code with PKCE, then rotating refresh tokens.
-// Loaded only when an account has a provider.
+// Sign-in with an OpenID provider: authorization code flow with PKCE, then rotating refresh tokens.
+// Loaded only if an account has a provider.
 
 import * as oauth from "oauth4webapi";
 import { go, paths } from "../route.ts";
@@ -8,7 +8,7 @@ import { type Account, scopeOf, signedIn, signInExpired } from "./account.ts";
 import type { Issuer } from "./config.ts";
 import { deleteSecret, readSecret, saveSecret } from "./vault.ts";
 
-/** Survives the visit to the provider. */
+/** State of a sign-in attempt, preserved across the redirect to the provider. */
 interface Attempt {
   issuer: Issuer;
   verifier: string;
@@ -18,7 +18,7 @@ interface Attempt {
 }
 
 const REDIRECT_URI = `${location.origin}/`;
-/** The user waits to be signed out. */
+/** Kept short, because the user is waiting to be signed out. */
 const REVOCATION_TIMEOUT_MS = 2_000;
 const PUBLIC_CLIENT = oauth.None();
 
@@ -26,13 +26,13 @@ export async function redirectTo(issuer: Issuer): Promise<void> {
   const { server, options } = await discover(issuer);
   const verifier = oauth.generateRandomCodeVerifier();
   const state = oauth.generateRandomState();
-  // It also marks the ID token as one, so that no edge takes it.
+  // The nonce also identifies the token as an ID token, so that no edge accepts it.
   const nonce = issuer.scopes.includes("openid") ? oauth.generateRandomNonce() : undefined;
   const attempt: Attempt = { issuer, verifier, state, nonce, path: location.hash || paths.home };
   remember("attempt", attempt, "sessionStorage");
   const url = new URL(server.authorization_endpoint ?? "");
   if (!["https:", new URL(issuer.issuer).protocol].includes(url.protocol))
-    throw new Error("the provider's sign-in page is no https URL");
+    throw new Error("the provider's sign-in page does not use https");
   const query = {
     client_id: issuer.client_id,
     redirect_uri: REDIRECT_URI,
@@ -42,7 +42,8 @@ export async function redirectTo(issuer: Issuer): Promise<void> {
     code_challenge_method: "S256",
     state,
     nonce,
-    // The provider's own session would let the next person in as the last one.
+    // After a sign-out, force a login. The provider's own session would otherwise sign the next
+    // person in as the previous user.
     prompt: recall("signed-out") ? "login" : undefined,
     ...options.additionalParameters,
   };
@@ -50,7 +51,10 @@ export async function redirectTo(issuer: Issuer): Promise<void> {
   location.assign(url);
 }
 
-/** Takes the provider's answer. One that this tab did not ask for is ignored. */
+/**
+ * Completes a sign-in from the provider's response. A response that this tab did not request is
+ * ignored.
+ */
 export async function complete(answer: URLSearchParams): Promise<Account | undefined> {
   const attempt = recall<Attempt>("attempt", "sessionStorage");
   remember("attempt", undefined, "sessionStorage");
@@ -79,7 +83,10 @@ export async function complete(answer: URLSearchParams): Promise<Account | undef
   return signedIn(account, tokens.access_token);
 }
 
-/** One tab at a time: a provider takes the second use of a refresh token for theft. */
+/**
+ * Refreshes the token, in one tab at a time, because providers treat the reuse of a refresh token
+ * as theft.
+ */
 export async function refresh(issuer: Issuer, scope: string): Promise<string> {
   return navigator.locks.request(`${scope}refresh`, async () => {
     const secret = await readSecret(scope);
@@ -109,7 +116,7 @@ export async function refresh(issuer: Issuer, scope: string): Promise<string> {
 
 export async function revoke(issuer: Issuer, scope: string): Promise<void> {
   remember("signed-out", true);
-  // Under the lock, or a refresh would save its next token afterwards.
+  // Take the lock, so that a concurrent refresh cannot save a new token afterwards.
   const secret = await navigator.locks.request(`${scope}refresh`, () =>
     readSecret(scope).finally(() => deleteSecret(scope)),
   );
@@ -118,7 +125,8 @@ export async function revoke(issuer: Issuer, scope: string): Promise<void> {
     const { server, client, options } = await discover(issuer, REVOCATION_TIMEOUT_MS);
     await oauth.revocationRequest(server, client, PUBLIC_CLIENT, secret, options);
   } catch {
-    // The provider is out of reach or revokes nothing. Our only copy is gone all the same.
+    // The provider is unreachable or does not support revocation. Our only copy of the token has
+    // been deleted anyway.
   }
 }
 
@@ -135,7 +143,7 @@ async function discover({ issuer, client_id, resource }: Issuer, timeoutMs = 15_
   return { server, client: { client_id }, options };
 }
 
-/** Only the edge knows which claim names the user. */
+/** Requests the user id from the edge, since only the edge knows which claim contains it. */
 async function userOf(token: string): Promise<string> {
   const response = await fetch("/v1/users/me", { headers: { Authorization: `Bearer ${token}` } });
   const answer = await response.json();

@@ -1,4 +1,4 @@
-// The refresh token at rest: encrypted under a key that scripts can use but not export.
+// Stores the refresh token, encrypted with a key that scripts can use but not export.
 
 import { Database } from "../storage/database.ts";
 

@@ -1,10 +1,11 @@
-// What a change does to a message. Pure, and safe to repeat: a page may already show the change.
+// Applies changes to messages. The functions are pure and idempotent, because a history page may
+// already include the change.
 
 import type { EventOf, MessagePayload as Message, Operation, ReactionEntry } from "@hearth/client";
 
 export type Change = EventOf<"message" | "edited" | "deleted" | "reaction" | "updated">;
 
-/** Returns the same object when the change concerns another message. */
+/** Applies a change. Returns the same object if the change concerns another message. */
 export function amend(message: Message, { type, payload }: Change, me: string): Message {
   if (type === "updated") return message;
   if (type === "message") return countReply(message, payload);
@@ -26,7 +27,7 @@ export function amend(message: Message, { type, payload }: Change, me: string): 
   }
 }
 
-/** The message as it will be once an operation of the outbox is acknowledged. */
+/** Returns the message as it will be once an outbox operation is acknowledged. */
 export function anticipate(message: Message, { type, payload }: Operation): Message {
   if (type === "message.send" || payload.seq !== message.seq || message.deleted) return message;
   switch (type) {

@@ -1,5 +1,5 @@
-// An opened conversation: its group, timeline, open thread and receipts.
-// It paints from the cache first, and then follows the mesh from the cached cursor.
+// An open conversation: its group, timeline, open thread and receipts. It renders from the cache
+// first, then follows the server from the cached cursor.
 
 import {
   type ClientEvent,
@@ -28,9 +28,11 @@ export class Conversation {
   readonly group = signal<GroupPayload | undefined>(undefined);
   readonly timeline: Timeline;
   readonly receipts: Receipts;
-  /** The user is no member, or there is no such conversation. */
+  /** True if the user is not a member or the conversation does not exist. */
   readonly gone = signal(false);
-  /** The first message that was unread when the user came in, or came back to the tab. */
+  /**
+   * The first message that was unread when the user opened the conversation or returned to the tab.
+   */
   readonly firstUnread = signal<number | undefined>(undefined);
   readonly role = computed(
     () => this.group.value?.members.find(({ user_id }) => user_id === me)?.role ?? "member",
@@ -43,7 +45,7 @@ export class Conversation {
   );
 
   private openThread?: Timeline;
-  /** Every change up to here is in the window. */
+  /** All changes up to this cursor have been applied to the window. */
   private cursor?: Cursor;
   /** Quoted and pinned messages from outside the window. */
   private readonly quoted = signal<Message[]>([]);
@@ -59,7 +61,10 @@ export class Conversation {
     this.timeline.window.subscribe(this.saveSoon);
   }
 
-  /** The user comes in: to where they were, else to the first unread message, else to the end. */
+  /**
+   * Opens the conversation at the previous position, or else at the first unread message or the
+   * end.
+   */
   async enter(): Promise<void> {
     this.readGroupSoon();
     inBackground(this.receipts.refresh());
@@ -72,16 +77,18 @@ export class Conversation {
     this.wanted = undefined;
   }
 
-  /** Brings the user to a message, from wherever they are. */
+  /** Navigates to a message from any view. */
   async reveal(seq: number): Promise<void> {
     const isOpen = openId() === this.id;
     this.wanted = { seq, focus: true, found: true };
     go(paths.conversation(this.id));
-    // Otherwise the new view enters.
+    // Otherwise, the newly mounted view calls `enter`.
     if (isOpen) await this.enter();
   }
 
-  /** Reads what no `sync` brings, and what failed while the page was offline. */
+  /**
+   * Reloads the state that `sync` does not deliver, and retries reads that failed while offline.
+   */
   refresh(): void {
     this.readGroupSoon();
     this.asked.clear();
@@ -105,7 +112,10 @@ export class Conversation {
     return this.openThread;
   }
 
-  /** Any message. One outside the window is read, and the asking view then renders again. */
+  /**
+   * Returns a message by seq. A message outside the window is fetched, and the calling view then
+   * renders again.
+   */
   message(seq: number): Message | undefined {
     const found =
       this.timeline.find(seq) ?? this.quoted.value.find((message) => message.seq === seq);
@@ -136,7 +146,7 @@ export class Conversation {
         if (this.gone.value) this.startOver();
         break;
       case "left":
-        // An answer that is on its way must not bring the conversation back.
+        // Invalidate any response in flight, so that it cannot restore the conversation.
         this.groupReads++;
         this.gone.value = true;
     }
@@ -148,7 +158,7 @@ export class Conversation {
     this.openThread?.apply(change);
     const ver = this.cursor?.ver ?? 0;
     if (payload.ver <= ver) return;
-    // The cursor never passes a hole: a live change may come before the ones that `follow` asked for.
+    // The cursor never skips a gap: a live change may arrive before those that `follow` requested.
     if (this.cursor && payload.ver === ver + 1) {
       const place = type === "message" ? payload : this.cursor;
       this.cursor = { seq: place.seq, epoch: payload.epoch, ver: payload.ver };
@@ -181,7 +191,7 @@ export class Conversation {
   private async restore(): Promise<void> {
     const cached = await cache.read<Cached>(this.id);
     if (!cached || this.cursor) return;
-    // Far behind, one page costs less than all that was missed.
+    // If the cache is far behind, loading one page is cheaper than replaying all missed changes.
     if ((inbox.row(this.id)?.head_seq ?? 0) > cached.cursor.seq + MESSAGES_MAX) return;
     this.cursor = cached.cursor;
     batch(() => {
@@ -218,7 +228,7 @@ export class Conversation {
       this.group.value = group;
       inbox.adopt(group);
       this.saveSoon();
-      // The user is back in, or the mesh has less than the cache.
+      // Start over if the user has rejoined, or if the server has fewer messages than the cache.
       if (this.gone.value || group.head_seq < seen) this.startOver();
     } catch (error) {
       if (!(error instanceof HearthError && ["not_a_member", "not_found"].includes(error.code)))
@@ -236,7 +246,10 @@ async function wholeGroup(id: string, members_after?: string): Promise<GroupPayl
 
 const OPENED_MAX = 5;
 
-/** The conversations in memory, the one used last at the end. The others rest in the cache. */
+/**
+ * The conversations in memory, with the most recently used one last. The others are only in the
+ * cache.
+ */
 export const opened = new Map<string, Conversation>();
 
 export function open(id: string): Conversation {

@@ -1,4 +1,4 @@
-// What the user is writing in one conversation or thread. It leaves only when the outbox has it.
+// The user's draft in one conversation or thread. It is cleared only once the outbox has stored it.
 
 import {
   type MessagePayload as Message,
@@ -19,22 +19,29 @@ import { Upload } from "./upload.ts";
 interface Content {
   text: string;
   replyTo?: number;
-  /** Its id, once submitted. If a reload brings it back, it is the same message again. */
+  /**
+   * The message id, set on submit. If a reload restores the draft, it is resent as the same
+   * message.
+   */
   sentAs?: string;
-  /** The message that is being edited, and the draft that waits behind the edit. */
+  /** The message being edited, and the draft to restore after the edit. */
   editing?: { seq: number; meta?: unknown; before: Content };
 }
 
-/** A submitted message that waits for its files. The field is free for the next one. */
+/**
+ * A submitted message that is waiting for its uploads. The input field is free for the next one.
+ */
 interface Held {
   payload: MessageContent;
   uploads: Upload[];
 }
 
-/** The protocol's limit for a message. */
+/** The protocol's limit on attachments per message. */
 const FILES_MAX = 10;
 
-/** Drafts with files outlive their view, so that the uploads go on. A reload would lose the files. */
+/**
+ * Drafts with files outlive their view, so that uploads continue. A reload would lose the files.
+ */
 const withFiles = new Map<string, Draft>();
 addEventListener("beforeunload", (event) => withFiles.size > 0 && event.preventDefault());
 
@@ -52,7 +59,9 @@ export class Draft {
   readonly content: Signal<Content>;
   readonly uploads = signal<Upload[]>([]);
   readonly held = signal<Held[]>([]);
-  /** The start of the text that is on its way to the outbox. The user may type on behind it. */
+  /**
+   * The prefix of the text that is being stored in the outbox. The user may keep typing after it.
+   */
   private submitted = "";
   private unsaved = false;
   private readonly saveSoon = coalesce(300, () => this.save());
@@ -82,7 +91,7 @@ export class Draft {
     this.set({ text: body, editing: { seq, meta, before: this.behindEdit() } });
   }
 
-  /** Ends the edit or the reply. */
+  /** Cancels the edit or the reply. */
   cancel(): void {
     const { editing, text } = this.content.value;
     this.set(editing?.before ?? { text });
@@ -99,7 +108,7 @@ export class Draft {
     this.setFiles([...this.uploads.value, ...uploads], this.held.value);
   }
 
-  /** A message that waited for the file returns to the field. */
+  /** Removes a file. A message that was waiting for it returns to the input field. */
   detach(upload: Upload): void {
     const held = this.holderOf(upload);
     if (held) this.takeBack(held);
@@ -107,10 +116,11 @@ export class Draft {
     this.setFiles(except(upload, this.uploads.value), this.held.value);
   }
 
-  /** `users` are those whom the text may mention. */
+  /** Submits the draft. `users` are the users that the text may mention. */
   async submit(users: string[]): Promise<void> {
     const sent = this.content.value;
-    // An edit replaces the whole message, so it cannot go in parts. The new words stay in the field.
+    // An edit replaces the whole message, so it cannot be sent in parts. The new text stays in the
+    // field.
     if (sent.editing && this.submitted) return;
     if (!sent.editing && !this.submitted && this.uploads.value.length > 0) return this.hold(users);
     const taken = without(this.submitted, sent.text);
@@ -127,9 +137,12 @@ export class Draft {
     }
   }
 
-  /** Synchronous, so it works while the page closes. An untouched draft overwrites no other tab's. */
+  /**
+   * Saves synchronously, so that it works while the page closes. An unmodified draft does not
+   * overwrite another tab's.
+   */
   save(): void {
-    // After a reload, the words of held messages are a draft again.
+    // After a reload, the text of held messages becomes a draft again.
     const content = this.held.peek().reduceRight(withWordsOf, this.content.peek());
     if (this.unsaved)
       remember(
@@ -139,7 +152,7 @@ export class Draft {
     this.unsaved = false;
   }
 
-  /** Follows another tab, unless the user is writing in this one. */
+  /** Adopts another tab's draft, unless the user is writing in this tab. */
   adopt({ key }: StorageEvent): void {
     if (this.held.value.length > 0) return;
     if (key === keyOf(this.conversation, this.thread) && !this.unsaved && !this.submitted)
@@ -213,7 +226,10 @@ export class Draft {
   }
 }
 
-/** What stays of the draft. The user may have typed on, or begun a reply or an edit, meanwhile. */
+/**
+ * Returns the draft that remains after a submit, during which the user may have kept typing or
+ * started a reply or an edit.
+ */
 function remainder(now: Content, sent: Content, taken: string): Content {
   const text = without(taken, now.text);
   if (sent.editing) {

@@ -1,4 +1,4 @@
-// The user's conversations: from the cache, then from the edge, then kept current by events.
+// The user's conversations: loaded from the cache, then from the edge, then updated by events.
 
 import type {
   ClientEvent,
@@ -16,10 +16,12 @@ import { coalesce, inBackground } from "./schedule.ts";
 
 export type Row = Omit<InboxEntry, "unread">;
 
-/** The edge's inbox lags behind events. For so long, a row that an event changed wins. */
+/**
+ * The edge's inbox lags behind events, so a row changed by an event takes precedence for this long.
+ */
 const LAG_MS = 5_000;
 const PREVIEW_CHARS = 160;
-/** A timer stands still while the device sleeps, and overflows after 24 days. */
+/** Maximum timer delay. Timers pause while the device sleeps, and overflow after 24 days. */
 const MUTE_CHECK_MS = 60_000;
 
 const rows = signal(new Map<string, Row>());
@@ -29,7 +31,7 @@ const first = Promise.withResolvers<void>();
 const saveSoon = coalesce(300, () => cache.write("inbox", rows.value));
 const refreshSoon = coalesce(500, () => inBackground(refresh()));
 
-/** Moves on when a mute may have ended, so that badge and rows follow. */
+/** Updated whenever a mute may have expired, so that the badge and the rows are recomputed. */
 const mutesCheckedAt = signal(0);
 effect(() => {
   const ends = [...rows.value.values()].map(muteLeftMs).filter((ms) => ms > 0);
@@ -49,7 +51,7 @@ export const sorted = computed(() =>
   ),
 );
 
-/** The number for the title and the app's icon. */
+/** The unread count shown in the title and on the app icon. */
 export const badge = computed(() =>
   sorted.value.reduce((sum, row) => {
     if (isMuted(row) || row.settings.archived) return sum;
@@ -82,7 +84,7 @@ export async function restore(): Promise<void> {
   rows.subscribe(saveSoon);
 }
 
-/** A small page first, for the screen. The rest follows, for the filter and the badge. */
+/** Loads a small page first to fill the screen, then the rest for the filter and the badge. */
 export async function refresh(): Promise<void> {
   const since = Date.now() - LAG_MS;
   const isFresh = (id: string) => (changedAt.get(id) ?? 0) > since;
@@ -106,7 +108,7 @@ export async function refresh(): Promise<void> {
   for (const id of missing) if (!isFresh(id)) remove(id);
 }
 
-/** Gives a conversation its row before the edge's inbox lists it. */
+/** Adds a row for a conversation before the edge's inbox lists it. */
 export function adopt(group: GroupPayload | JoinedPayload): void {
   const { conversation_id, kind, name, head_seq } = group;
   const members = "members" in group ? group.members : [];
@@ -131,7 +133,7 @@ export function adopt(group: GroupPayload | JoinedPayload): void {
 export function markRead(conversation: string, seq: number): void {
   if (seq <= (row(conversation)?.read_seq ?? Infinity)) return;
   tabs.call("read", conversation, seq);
-  // The edge tells the user's other sessions, but all tabs share this one.
+  // The edge notifies only the user's other sessions, and all tabs share this one.
   const payload = { user_id: me, kind: "read", seq } as const;
   tabs.post({ kind: "event", event: { type: "receipt", conversation, payload } });
 }
@@ -142,7 +144,7 @@ export async function configure(id: string, body: PatchConversationSettings): Pr
 }
 
 export function apply(event: ClientEvent): void {
-  // The first read may miss what happened just before the session began.
+  // The first read may miss changes made just before the session started.
   if (event.type === "connected") setTimeout(refreshSoon, LAG_MS);
   if (event.type === "settings") configuredAt.set(event.conversation, Date.now());
   if (!("conversation" in event) || !event.conversation) return;
@@ -202,7 +204,7 @@ function readUpTo(row: Row, seq: number): Row {
 
 function merge(entry: InboxEntry, old: Row | undefined, oldIsFresh: boolean): Row {
   const row = old && oldIsFresh && old.head_seq > entry.head_seq ? old : entry;
-  // `unread` leaves out what was written before the user joined.
+  // `unread` excludes messages written before the user joined.
   const readThere = entry.head_seq - entry.unread;
   const readHere = old && old.read_seq <= row.head_seq ? old.read_seq : 0;
   if (readHere > readThere) tabs.call("read", row.conversation_id, readHere);

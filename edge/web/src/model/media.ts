@@ -1,11 +1,12 @@
-// Attachments, read through an edge. The page's CSP names no bucket, and admits images as blobs.
+// Downloads attachments through an edge. The page's CSP allows no bucket origins, and allows images
+// as blobs.
 
 import { HearthError } from "@hearth/client";
 import { http } from "../connection/session.ts";
 
 const THUMBNAILS_MAX = 128;
 
-/** A row that scrolls back in finds its picture here. */
+/** Cached thumbnails, for rows that scroll back into view. */
 const thumbnails = new Map<string, Blob>();
 
 export function readMedia(id: string, signal?: AbortSignal) {
@@ -26,15 +27,15 @@ export async function readImage(
 ): Promise<Blob> {
   const media = await readMedia(id, signal);
   const url = media[size] ?? media.url;
-  // Nothing stays on the disk after a sign-out.
+  // Bypass the HTTP cache, so that nothing remains on disk after a sign-out.
   const response = url ? await fetch(url, { signal, cache: "no-store" }) : undefined;
   if (!response?.ok) throw new HearthError({ code: "not_found", message: "the file is gone" });
   return response.blob();
 }
 
-/** A signed URL lasts minutes, so it is asked for only now. */
+/** Downloads a file. The signed URL is requested only now, because it expires within minutes. */
 export async function download(id: string): Promise<void> {
   const { url: href, name } = await readMedia(id);
-  // Another edge's answer must never replace the page.
+  // Open in a new tab, so that a response from another edge can never replace the page.
   Object.assign(document.createElement("a"), { href, download: name, target: "_blank" }).click();
 }

@@ -1,4 +1,4 @@
-// How the page gets attention: toasts, the screen reader's line, and the system's notifications.
+// Alerts the user through toasts, screen reader announcements and system notifications.
 
 import type { ClientEvent, EventOf, Failure } from "@hearth/client";
 import { signal } from "@preact/signals";
@@ -14,7 +14,7 @@ import { coalesce } from "./schedule.ts";
 
 export interface Toast {
   text: string;
-  /** Absent from a toast that tells of an error. */
+  /** Absent for an error toast. */
   from?: { conversation: string; title: string; path: string };
 }
 
@@ -32,12 +32,12 @@ let unannounced = { count: 0, last: "" };
 const announceSoon = coalesce(1_000, () => {
   const { count, last } = unannounced;
   const line = count > 1 ? t.newMessages(count) : last;
-  // A live region says nothing when its text stays the same.
+  // A live region is not announced again if its text is unchanged.
   announcement.value = line === announcement.value ? `${line} ` : line;
   unannounced = { count: 0, last: "" };
 });
 
-/** The last message told of, by conversation. Another tab's `follow` repeats messages. */
+/** The last notified seq of each conversation. Another tab's `follow` can repeat messages. */
 const told = new Map<string, number>();
 
 export function apply(event: ClientEvent): void {
@@ -76,13 +76,13 @@ export function dismiss(gone: Toast): void {
   toasts.value = toasts.value.filter((toast) => toast !== gone);
 }
 
-/** `texts` come before the general ones. */
+/** Returns a user-facing text for an error. `texts` take precedence over the general ones. */
 export function explain(error: unknown, texts: Record<string, string> = {}): string {
   const { code, message } = error as Failure;
   return texts[code] ?? (t.errors as Record<string, string>)[code] ?? message;
 }
 
-/** For what the user asked for: a failure is never silent. */
+/** Shows a toast if an action that the user requested fails. */
 export function attempt(work: Promise<unknown>): void {
   work.catch((error) => toast({ text: explain(error) }));
 }

@@ -1,10 +1,12 @@
-// This tab's view of the SDK's outbox, so that the timeline shows what is still on its way.
+// This tab's view of the SDK's outbox, so that the timeline can show pending operations.
 
 import type { ClientEvent, Operation, OutboxEntry } from "@hearth/client";
 import { computed, signal } from "@preact/signals";
 import { tabs } from "../connection/session.ts";
 
-/** An ack may come before its change. The latest acked entries stay, so that nothing flickers. */
+/**
+ * An ack may arrive before its change, so this many acknowledged entries are kept to avoid flicker.
+ */
 const ACKED_MAX = 32;
 
 export const entries = signal<OutboxEntry[]>([]);

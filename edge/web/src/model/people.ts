@@ -1,4 +1,5 @@
-// Profiles, presence and blocks. A view just asks for a name; profiles are then read in batches.
+// Profiles, presence and blocks. Views request names one by one, and profiles are fetched in
+// batches.
 
 import type {
   ClientEvent,
@@ -15,7 +16,7 @@ import { t } from "../text/language.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
 const PROFILES_MAX = 2_000;
-/** No event tells of another user's new name. */
+/** Profiles expire because no event reports a change to another user's name. */
 const PROFILE_TTL_MS = 60_000;
 const BATCH = 50;
 const WATCHED_MAX = 200;
@@ -43,12 +44,15 @@ export function profile(user: string): UserPayload | undefined {
 }
 
 export function nameOf(user: string): string {
-  // A hook has no profile, and its id says nothing to people.
+  // A hook has no profile, and its id is not meaningful to users.
   if (user.startsWith("hook:")) return t.bot;
   return profile(user)?.display_name ?? user;
 }
 
-/** As `nameOf`, but reads nothing: for filtering long lists. */
+/**
+ * Returns whether a user's id or cached name matches. Unlike `nameOf`, it fetches nothing, so it
+ * suits filtering long lists.
+ */
 export function matches(user: string, query: string): boolean {
   const name = profiles.value.get(user)?.display_name ?? "";
   return `${user} ${name}`.toLowerCase().includes(query.toLowerCase());
@@ -65,7 +69,7 @@ export async function refresh(): Promise<void> {
   own.value = await http.get("/v1/users/me");
   blocked.value = (await http.get("/v1/blocks")).user_ids;
   if (recall(scoped("listed"))) return;
-  // The directory lists a user from their first change on, even an empty one.
+  // The directory lists a user only after their first profile change, even an empty one.
   await update(own.value.display_name ? {} : { display_name: account.name });
   remember(scoped("listed"), true);
 }
@@ -88,7 +92,9 @@ export async function setBlocked(user: string, blocked: boolean): Promise<void> 
   apply({ type: "blocked", payload: { user_id: user, blocked } });
 }
 
-/** Watches these users, and as many earlier ones as fit. Their profiles are read anew. */
+/**
+ * Watches these users, plus as many earlier ones as the limit allows. Their profiles are refetched.
+ */
 export function watch(users: string[]): void {
   for (const user of users) asked.delete(user);
   const all = [...new Set([...users, ...watched])];
@@ -99,7 +105,7 @@ export function watch(users: string[]): void {
 
 export function apply(event: ClientEvent): void {
   if (event.type === "me") own.value = event.payload;
-  // A new session tells anew who is there.
+  // A new session resends all presence.
   if (event.type === "connected") presence.value = new Map();
   if (event.type === "presence")
     presence.value = new Map(presence.value).set(event.payload.user_id, event.payload);
@@ -112,7 +118,7 @@ export function apply(event: ClientEvent): void {
 async function readWanted(): Promise<void> {
   while (wanted.length > 0) {
     const users = wanted.splice(0, BATCH);
-    // A list cannot hold an id with a comma.
+    // The comma-separated list cannot contain an id with a comma.
     const ids = users.filter((user) => !user.includes(",")).join();
     if (ids) keep((await http.get("/v1/users", { query: { ids } })).users);
     for (const user of users.filter((user) => user.includes(","))) {

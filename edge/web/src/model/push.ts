@@ -1,4 +1,4 @@
-// The system's notifications. A hidden tab shows them itself; a closed page gets Web Push, in sw.js.
+// System notifications. A hidden tab shows them itself. A closed page receives Web Push in sw.js.
 
 import type { ClientEvent } from "@hearth/client";
 import { computed, effect, signal } from "@preact/signals";
@@ -11,7 +11,7 @@ import { t } from "../text/language.ts";
 import * as inbox from "./inbox.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
-/** What a notification is about. The service worker reads and writes the same. */
+/** The data attached to a notification. The service worker uses the same format. */
 interface Subject {
   conversation: string;
   seq: number;
@@ -19,16 +19,18 @@ interface Subject {
 }
 
 const ROUTE = "/v1/devices/{device_id}/push";
-/** Signing out works offline too. */
+/** Timeout for unregistering, so that signing out also works offline. */
 const UNREGISTER_MS = 10_000;
 
 export const canNotify = "Notification" in window && "serviceWorker" in navigator;
-/** Undefined until the user has chosen. */
+/** Undefined until the user has made a choice. */
 export const systemNotifications = stored<boolean | undefined>("notifications", undefined);
 const hasWritten = signal(false);
 let isRegistered = false;
 
-/** The page asks once, when the user has written and may wait for an answer. */
+/**
+ * Notifications are offered once, after the user has sent a message and may be expecting a reply.
+ */
 export const shouldOffer = computed(
   () =>
     hasWritten.value &&
@@ -43,7 +45,7 @@ export function start(): void {
   navigator.serviceWorker.onmessage = ({ data }) => go(data.path);
   effect(() => void cache.write("words", { message: t.newMessage, summary: t.unreadMessages }));
   inbox.sorted.subscribe(coalesce(500, () => inBackground(closeRead())));
-  // On each load, because browsers replace subscriptions.
+  // Register on every page load, because browsers replace subscriptions.
   effect(() => {
     if (!systemNotifications.value) isRegistered = false;
     else if (online.value && offers("push") && !isRegistered) inBackground(inTurn(register));
@@ -64,7 +66,10 @@ export async function allowNotifications(on: boolean): Promise<void> {
   if (was && !on) await inTurn(unregister);
 }
 
-/** For a sign-out. Either side alone ends the pushes, so a failure holds up nothing. */
+/**
+ * Ends pushes on sign-out. Unregistering at either the edge or the browser is enough, so failures
+ * are ignored.
+ */
 export async function forgetDevice(): Promise<void> {
   if (!systemNotifications.value) return;
   systemNotifications.value = undefined;
@@ -73,14 +78,14 @@ export async function forgetDevice(): Promise<void> {
 
 export function notifySystem(title: string, body: string, data: Subject): void {
   if (!systemNotifications.value) return;
-  // The tag makes one notification of those that several tabs, and a push, show.
+  // The tag merges the notifications shown by several tabs and by a push into one.
   const options = { body, data, tag: data.conversation };
   inBackground(
     navigator.serviceWorker.ready.then((worker) => worker.showNotification(title, options)),
   );
 }
 
-/** All tabs share one subscription. */
+/** Runs `work` under a lock, because all tabs share one subscription. */
 function inTurn(work: () => Promise<void>): Promise<unknown> {
   return navigator.locks.request("hearth/push", work);
 }
@@ -114,7 +119,7 @@ async function unregister(): Promise<void> {
   for (const shown of (await worker?.getNotifications()) ?? []) shown.close();
 }
 
-/** A message that was read, on any device, needs no notification any more. */
+/** Closes the notifications for messages that have been read on any device. */
 async function closeRead(): Promise<void> {
   if (!systemNotifications.value) return;
   for (const shown of await (await navigator.serviceWorker.ready).getNotifications()) {

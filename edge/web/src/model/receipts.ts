@@ -1,4 +1,5 @@
-// How far the other members of a conversation are. A cursor falls only with a lost region.
+// The read and delivery cursors of a conversation's other members. A cursor decreases only after
+// the loss of a region.
 
 import type { ReceiptKind, ReceiptPayload } from "@hearth/client";
 import { signal } from "@preact/signals";
@@ -12,7 +13,7 @@ export class Receipts {
 
   constructor(private readonly id: string) {}
 
-  /** The members who have read, or got, the message. */
+  /** Returns the members who have read, or received, the message. */
   reached(kind: ReceiptKind, seq: number): string[] {
     return [...this.cursors[kind].value].filter(([, at]) => at >= seq).map(([user]) => user);
   }
@@ -23,7 +24,10 @@ export class Receipts {
     cursors.value = new Map(cursors.value).set(user_id, seq);
   }
 
-  /** The messages after `seq` are lost. Nobody has seen those that take their numbers. */
+  /**
+   * Lowers the cursors after the messages following `seq` were lost. The messages that reuse their
+   * numbers are unread.
+   */
   rewind(seq: number): void {
     for (const cursors of Object.values(this.cursors))
       cursors.value = new Map([...cursors.value].map(([user, at]) => [user, Math.min(at, seq)]));

@@ -1,4 +1,5 @@
-// The rows of the list: the window's messages with the outbox laid over them. Pure.
+// Computes the rows of the message list: the window's messages with the outbox applied on top. Has
+// no side effects.
 
 import type { MessagePayload as Message, OutboxEntry } from "@hearth/client";
 import { anticipate } from "./changes.ts";
@@ -6,14 +7,14 @@ import type { Timeline } from "./timeline.ts";
 
 export interface Row {
   key: string;
-  /** Its `seq` is 0 until the mesh has sent it back. */
+  /** Its `seq` is 0 until the server has echoed the message. */
   message: Message;
   previous?: Message;
-  /** The send or the edit that is still on its way. */
+  /** The pending send or edit. */
   entry?: OutboxEntry;
 }
 
-/** `outbox` holds the entries of this conversation. */
+/** Returns the rows of a timeline. `outbox` contains the entries of this conversation. */
 export function rowsOf(timeline: Timeline, outbox: OutboxEntry[], me: string): Row[] {
   const { messages = [], hasOlder, hasNewer } = timeline.window.value ?? {};
   const open = outbox.filter(
@@ -39,7 +40,8 @@ export function rowsOf(timeline: Timeline, outbox: OutboxEntry[], me: string): R
       message: { ...unordered, ...entry.payload, sender: me, ts_ms: entry.queuedAtMs },
     });
   }
-  // A row's height depends on the message before it. So the first one waits until that is known.
+  // A row's height depends on the preceding message, so the first row is hidden until that is
+  // loaded.
   return rows
     .map((row, index) => ({ ...row, previous: rows[index - 1]?.message }))
     .slice(hasOlder ? 1 : 0);

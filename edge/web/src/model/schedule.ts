@@ -1,4 +1,4 @@
-/** Runs `work` once, `delayMs` after the first of any number of calls. */
+/** Returns a function that runs `work` once, `delayMs` after the first of any number of calls. */
 export function coalesce(delayMs: number, work: () => unknown): () => void {
   let waiting = false;
   return () => {
@@ -11,7 +11,9 @@ export function coalesce(delayMs: number, work: () => unknown): () => void {
   };
 }
 
-/** For reads that nobody waits for. The next connection repeats them. */
+/**
+ * Logs and ignores the failure of a background read. The read is repeated on the next connection.
+ */
 export function inBackground(work: Promise<unknown>): void {
   work.catch((error) => console.debug("a read failed", error));
 }

@@ -1,4 +1,4 @@
-// Connects the model to the session: every event passes here, on its way to each part.
+// Connects the model to the session, and dispatches every event to each part of the model.
 
 import type { ClientEvent } from "@hearth/client";
 import { batch } from "@preact/signals";
@@ -14,7 +14,7 @@ import * as push from "./push.ts";
 import { inBackground } from "./schedule.ts";
 import * as typing from "./typing.ts";
 
-/** Resolves when the cache is read. It never waits for the network. */
+/** Starts the model. Resolves once the cache has been read, without waiting for the network. */
 export async function start(account: Account): Promise<void> {
   openSession(account, { event: (event) => batch(() => dispatch(event)), elected, signedOut });
   await Promise.all([people.restore(), inbox.restore()]);
@@ -39,7 +39,7 @@ function refresh(): void {
 }
 
 function elected(): void {
-  // The new leader tells what the store holds.
+  // The new leader resends the entries in the outbox store.
   outbox.entries.value = [];
   tabs.call("setPresence", people.availability.value);
   people.watch([]);

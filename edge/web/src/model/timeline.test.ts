@@ -38,7 +38,7 @@ test("an edit that overtakes its page is not lost", async () => {
   expect(timeline.find(850)?.body).toBe("new");
 });
 
-test("a repeated reply shows once and counts once", async () => {
+test("a repeated reply is shown and counted once", async () => {
   const timeline = await atEnd();
   timeline.apply(arrival(HEAD + 1, HEAD));
   timeline.apply(arrival(HEAD + 1, HEAD));
@@ -48,7 +48,7 @@ test("a repeated reply shows once and counts once", async () => {
   ]);
 });
 
-test("a message behind a hole waits for a page", async () => {
+test("a message after a gap waits for a page", async () => {
   const timeline = await atEnd();
   timeline.apply(arrival(HEAD + 2));
   expect(timeline.find(HEAD + 2)).toBeUndefined();

@@ -1,5 +1,5 @@
-// A bounded window on the messages of a conversation or a thread, without holes.
-// One update changes one end only: the list needs that to keep its position.
+// A bounded window without gaps on the messages of a conversation or a thread. Each update changes
+// only one end, which the list requires to keep its scroll position.
 
 import type { HistoryResponse, MessagePayload as Message, Page } from "@hearth/client";
 import { batch, signal } from "@preact/signals";
@@ -16,29 +16,29 @@ export interface Window {
   hasNewer: boolean;
 }
 
-/** Where the list starts: at a message, or else at its end. */
+/** The initial position of the list: a message, or the end if `seq` is absent. */
 export interface Target {
   seq?: number;
   focus?: boolean;
-  /** The user has searched for this message, so it stands out. */
+  /** Whether the message is a search result and should be highlighted. */
   found?: boolean;
 }
 
 export class Timeline {
   readonly window = signal<Window | undefined>(undefined);
-  /** Each jump has a new `key`, and gets a new list. */
+  /** Each jump has a new `key`, which remounts the list. */
   readonly target = signal<Target & { key: number }>({ key: 0 });
   readonly loading = signal(false);
-  /** The highest `ver` that the window shows. */
+  /** The highest `ver` that the window reflects. */
   ver = 0;
-  /** The message at the top of the view, unless the reader is at the end. */
+  /** The seq of the message at the top of the view. Undefined if the reader is at the end. */
   position?: number;
   /**
-   * What the list on the screen is doing. After its start changes, it holds on to its end for a
-   * moment: a row below the reader that is measured then would move the view.
+   * Reports the state of the rendered list. After its start changes, the list anchors to its end
+   * for a moment, and measuring a row below the reader during that time would move the view.
    */
   activity?: () => "measuring" | "scrolling" | "idle";
-  /** A change can overtake a page that is on its way. Such a page gets it from here. */
+  /** Recent changes, which are applied to a page that was still in flight when they arrived. */
   private recent: Change[] = [];
   private jumps = 0;
   private readonly trimSoon = coalesce(250, () => this.trim());
@@ -46,7 +46,7 @@ export class Timeline {
   constructor(
     private readonly read: (page: Page) => Promise<HistoryResponse>,
     private readonly me: string,
-    /** The message that started the thread, if this is one. */
+    /** The seq of the thread's root message, if this timeline is a thread. */
     readonly thread?: number,
   ) {}
 
@@ -62,7 +62,7 @@ export class Timeline {
     this.trimSoon();
   }
 
-  /** Goes to a message or to the end, and reads a page only if it must. */
+  /** Jumps to a message or to the end, loading a page only if necessary. */
   async jump(target: Target = {}): Promise<void> {
     const window = this.window.value;
     const first = window?.hasOlder ? window.messages[0]?.seq : undefined;
@@ -73,7 +73,7 @@ export class Timeline {
     else await this.load(target);
   }
 
-  /** Replaces the window by the page around the target. */
+  /** Replaces the window with the page around the target. */
   async load(target: Target = {}): Promise<HistoryResponse> {
     const jump = ++this.jumps;
     const after = target.seq && Math.max(0, target.seq - PAGE / 2);
@@ -113,7 +113,7 @@ export class Timeline {
     }
   }
 
-  /** Shows a window that was read at `ver`, with all that has changed since. */
+  /** Shows a window that was read at `ver`, with all later changes applied. */
   show(window: Window, ver: number): void {
     this.ver = Math.max(this.ver, ver);
     this.window.value = this.recent
@@ -122,7 +122,10 @@ export class Timeline {
     this.trimSoon();
   }
 
-  /** After a lost region, the same `ver` may name another change. */
+  /**
+   * Discards the recent changes. After the loss of a region, the same `ver` may refer to a
+   * different change.
+   */
   forgetChanges(): void {
     this.recent = [];
     this.ver = 0;
@@ -145,7 +148,7 @@ export class Timeline {
     return { ...window, messages };
   }
 
-  /** Drops messages at the end that is farther from the reader. */
+  /** Drops messages from the end of the window that is farther from the reader. */
   private trim(): void {
     const window = this.window.value;
     if (!window || window.messages.length <= MESSAGES_MAX) return;

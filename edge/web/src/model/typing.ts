@@ -1,4 +1,4 @@
-// Who writes where. An entry ends by itself, so the list stays short.
+// Typing indicators. Entries expire automatically, so the list stays short.
 
 import type { ClientEvent } from "@hearth/client";
 import { signal } from "@preact/signals";

@@ -1,4 +1,4 @@
-// One file that the user attaches. It starts to upload at once, while they still write.
+// A file that the user attaches. The upload starts immediately, while the user is still typing.
 
 import { type AttachmentPayload, FileUpload } from "@hearth/client";
 import { signal } from "@preact/signals";
@@ -7,7 +7,7 @@ import { http } from "../connection/session.ts";
 export class Upload {
   readonly sentBytes = signal(0);
   readonly error = signal<unknown>(undefined);
-  /** Set once the mesh has accepted the file. */
+  /** Set once the server has accepted the file. */
   readonly attachment = signal<AttachmentPayload | undefined>(undefined);
   private readonly transfer: FileUpload;
   private readonly stop = new AbortController();
@@ -27,7 +27,8 @@ export class Upload {
     };
     try {
       const media = await this.transfer.run({ onProgress, signal: this.stop.signal });
-      // The mesh reads only the id. The rest shows the message while it is in the outbox.
+      // The server reads only the id. The other fields render the message while it is in the
+      // outbox.
       const { media_id, name, content_type, bytes, width, height } = media;
       this.attachment.value = { media_id, name, content_type, bytes, width, height };
       this.onReady();

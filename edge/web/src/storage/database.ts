@@ -1,4 +1,5 @@
-// Keys and values in IndexedDB. A failure never throws: a read finds nothing, a write is reported.
+// A key-value store in IndexedDB. It never throws: a failed read returns nothing, and a failed
+// write sets `storageFailed`.
 
 import { storageFailed } from "./local.ts";
 
@@ -35,7 +36,8 @@ export class Database {
     try {
       const transaction = (await this.opened).transaction(STORE, mode);
       const request = ask(transaction.objectStore(STORE));
-      // Otherwise this tab ends the transaction later. If it freezes first, all other tabs wait.
+      // Commit explicitly. If this tab froze before the automatic commit, it would block all other
+      // tabs.
       transaction.commit();
       await new Promise((resolve, reject) => {
         transaction.oncomplete = resolve;

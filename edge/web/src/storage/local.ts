@@ -1,10 +1,11 @@
-// Small values that the page needs at once: preferences, drafts, the account's name. Never a token.
+// Small values that the page needs synchronously: preferences, drafts and the account name. Never
+// tokens.
 
 import { type Signal, signal } from "@preact/signals";
 
 type Area = "localStorage" | "sessionStorage";
 
-/** True once the browser has refused a write. The page goes on in memory, and says so. */
+/** True once the browser has rejected a write. The page continues in memory and shows a warning. */
 export const storageFailed = signal(false);
 
 export function recall<T>(key: string, area: Area = "localStorage"): T | undefined {
@@ -15,7 +16,7 @@ export function recall<T>(key: string, area: Area = "localStorage"): T | undefin
   }
 }
 
-/** `undefined` removes the key. */
+/** Stores a value. `undefined` removes the key. */
 export function remember(key: string, value: unknown, area: Area = "localStorage"): void {
   try {
     if (value === undefined) window[area].removeItem(key);
@@ -25,7 +26,7 @@ export function remember(key: string, value: unknown, area: Area = "localStorage
   }
 }
 
-/** A signal that survives a reload, and that all tabs share. */
+/** Returns a signal that survives reloads and is shared by all tabs. */
 export function stored<T>(key: string, initial: T): Signal<T> {
   const value = signal(recall<T>(key) ?? initial);
   value.subscribe((next) => remember(key, next === initial ? undefined : next));

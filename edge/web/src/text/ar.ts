@@ -303,7 +303,7 @@ export const ar = {
   test: "اختبار",
   done: "تم",
 
-  // Everywhere
+  // Shared
   automatic: "تلقائي",
   back: "العودة إلى المحادثات",
   cancel: "إلغاء",

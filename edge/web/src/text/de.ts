@@ -279,7 +279,7 @@ export const de = {
   test: "Testen",
   done: "Fertig",
 
-  // Everywhere
+  // Shared
   automatic: "Automatisch",
   back: "Zurück zu den Unterhaltungen",
   cancel: "Abbrechen",

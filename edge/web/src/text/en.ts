@@ -209,12 +209,12 @@ export const en = {
   sendsAfterUpload: "Will be sent after the upload.",
   download: "Download",
   files: plural("en", { one: "# file", other: "# files" }),
-  tooManyFiles: "A message takes up to ten files.",
+  tooManyFiles: "A message can have up to ten files.",
   uploadErrors: {
     quota_exceeded: "The storage is full.",
     rejected: "This file is not accepted.",
     too_large: "This file is too large.",
-    unreachable: "The upload broke off.",
+    unreachable: "The upload was interrupted.",
   },
 
   // Moderation
@@ -272,7 +272,7 @@ export const en = {
   test: "Test",
   done: "Done",
 
-  // Everywhere
+  // Shared
   automatic: "Automatic",
   back: "Back to conversations",
   cancel: "Cancel",
@@ -293,7 +293,7 @@ export const en = {
     invite_used_up: "This link is used up. Ask for a new one.",
     not_a_member: "You are not in this conversation.",
     not_found: "That does not exist, or no longer does.",
-    outbox_full: "Too many messages wait. Try again when they are sent.",
+    outbox_full: "Too many messages are queued. Try again once they have been sent.",
     rate_limited: "That was too fast. Try again in a moment.",
     too_large: "That is too long. Please shorten it.",
     unreachable: "Hearth cannot be reached. Check your connection.",

@@ -9,7 +9,7 @@ export function fileSize(bytes: number): string {
   return Math.max(0.1, bytes / 1_000 ** (step + 1)).toLocaleString(language.value, format);
 }
 
-/** A message of files alone goes by their names. */
+/** Returns a message's text, or its file names if it has only attachments. */
 export function wordsOf({ body, attachments = [] }: MessageContent): string {
   return body || attachments.map(({ name }) => name).join(", ");
 }

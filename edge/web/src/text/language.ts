@@ -1,4 +1,4 @@
-// The language of the page. English comes with the first load, the others on demand.
+// The language of the page. English is bundled with the first load, and the others load on demand.
 
 import { signal } from "@preact/signals";
 import { stored } from "../storage/local.ts";
@@ -20,7 +20,7 @@ const preferred = navigator.languages
 export const language = stored<Language>("language", preferred ?? "en");
 const catalog = signal(en);
 
-/** The current catalogue. A view that reads it follows a change of language. */
+/** The current catalogue. A view that reads it renders again when the language changes. */
 export const t = new Proxy(en, { get: (_, key: keyof Catalog) => catalog.value[key] });
 
 export async function loadLanguage(): Promise<void> {
@@ -32,7 +32,7 @@ export async function loadLanguage(): Promise<void> {
   document.documentElement.dir = wanted === "ar" ? "rtl" : "ltr";
 }
 
-/** As `<bdi>`, for a name inside a sentence. */
+/** Wraps a name in Unicode bidi isolates, like `<bdi>`, for use inside a sentence. */
 export function isolate(name: string): string {
   return `\u2068${name}\u2069`;
 }

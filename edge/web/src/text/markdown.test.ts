@@ -15,7 +15,7 @@ function elements(tree: ComponentChildren): VNode<{ href?: string }>[] {
   );
 }
 
-test("any text yields harmless elements and links only", () => {
+test("any text yields only harmless elements and links", () => {
   const bodies = fc.string({ unit: fc.constantFrom(...PIECES.split(",")), size: "medium" });
   const harmless = fc.property(bodies, (body) => {
     for (const { type, props } of elements(markdown(body))) {
@@ -26,19 +26,19 @@ test("any text yields harmless elements and links only", () => {
   fc.assert(harmless, { numRuns: 500, seed: Number(process.env.HEARTH_SEED ?? 1) });
 }, 120_000);
 
-test("quotes nest 16 deep, and deeper ones stay text", () => {
+test("quotes nest up to 16 levels, and deeper ones stay plain text", () => {
   const depth = (markers: number) =>
     elements(markdown(`${"> ".repeat(markers)}x`)).filter(({ type }) => type === "blockquote")
       .length;
   expect([depth(16), depth(17)]).toEqual([16, 0]);
 });
 
-test("a mention is a whole id, and the longest one wins", () => {
+test("a mention matches a whole id, and the longest match wins", () => {
   const users = ["ann", "ann-lee", "bo", "c++"];
   expect(mentionsIn("@ann-lee, @bob, mail@ann and @c++ @c++", users)).toEqual(["ann-lee", "c++"]);
 });
 
-test("bodies that would keep the lexer busy stay text", () => {
+test("bodies that are too expensive to parse stay plain text", () => {
   const falling = Array.from({ length: 16 }, (_, line) => `${">".repeat(16 - line)} a`).join("\n");
   const table = `${"a|".repeat(299)}\n${"-|".repeat(299)}\n${"a\n".repeat(400)}`;
   for (const body of [falling, table, `- a\r${"a\r".repeat(8_000)}`])

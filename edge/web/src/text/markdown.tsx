@@ -1,4 +1,5 @@
-// A message's body as elements. Only marked's lexer runs: no HTML string ever exists.
+// Renders a message body as elements. Only marked's lexer is used, so no HTML string is ever
+// created.
 
 import { Lexer, type MarkedToken, type Token, type Tokens } from "marked";
 import type { ComponentChildren } from "preact";
@@ -10,16 +11,19 @@ type Prose = (text: string) => ComponentChildren;
 const TOO_DEEP = /^(?:[ \t]*(?:>|[-+*][ \t]|\d{1,9}[.)][ \t])){17}/m;
 /** Each delimiter can make the lexer scan the rest of its paragraph. */
 const DELIMITERS_MAX = 600;
-/** A run of blanks, or a word, costs the square of its length. */
+/** Lexing a run of white space, or a word, takes time quadratic in its length. */
 const RUN_MAX = 1_000;
 const CELLS_MAX = 1_000;
-/** The lines of one list item cost the square of their number. */
+/** Lexing a list item takes time quadratic in its number of lines. */
 const LINES_MAX = 1_000;
-/** Characters that the lexer may read, with each call counted as `CALL_COST` more. */
+/** Maximum number of characters that the lexer may read. Each call counts as `CALL_COST` more. */
 const WORK_MAX = 200_000;
 const CALL_COST = 100;
 
-/** Throws when its budget is spent. Quotes of falling depth take exponential time. */
+/**
+ * A lexer that throws when its work budget is exhausted. Block quotes of decreasing depth would
+ * take exponential time.
+ */
 class BoundedLexer extends Lexer {
   private work = 0;
 
@@ -39,7 +43,7 @@ class BoundedLexer extends Lexer {
   }
 }
 
-/** Text that would cost too much to parse is shown as it was typed. */
+/** Renders Markdown. Text that is too expensive to parse is shown as it was typed. */
 export function markdown(body: string, prose: Prose = String): ComponentChildren {
   const plain = <p dir="auto">{body}</p>;
   if (isCostly(body)) return plain;
@@ -50,7 +54,7 @@ export function markdown(body: string, prose: Prose = String): ComponentChildren
   }
 }
 
-/** One line without markup, for previews. */
+/** Returns a single line without markup, for previews. */
 export function excerpt(body: string): string {
   return body
     .slice(0, 160)
@@ -80,7 +84,7 @@ function element(token: MarkedToken, prose: Prose): ComponentChildren {
       return null;
     case "paragraph":
       return <p dir="auto">{inner}</p>;
-    // A message adds no heading to the outline of the page.
+    // Render as a paragraph, so that a message adds no heading to the outline of the page.
     case "heading":
       return (
         <p dir="auto" class="heading">
@@ -111,7 +115,7 @@ function element(token: MarkedToken, prose: Prose): ComponentChildren {
       return <del>{inner}</del>;
     case "codespan":
       return <code>{token.text}</code>;
-    // An image is a link: loading it would tell its host who reads.
+    // Render an image as a link, because loading it would reveal the reader to its host.
     case "image":
     case "link":
       return link(token, inner);
@@ -146,7 +150,7 @@ function list({ ordered, start, items }: Tokens.List, prose: Prose) {
 }
 
 function table({ header, rows, raw }: Tokens.Table, prose: Prose) {
-  // Short rows are padded, so a small text can make a huge table.
+  // Short rows are padded, so a small text can produce a huge table.
   if (header.length * rows.length > CELLS_MAX) return raw;
   const row = (cells: Tokens.TableCell[], Cell: "th" | "td") => (
     <tr>

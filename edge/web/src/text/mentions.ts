@@ -1,8 +1,8 @@
-// A mention is `@` and a user id, standing as a word of its own.
+// A mention is `@` followed by a user id, as a separate word.
 
 const MENTIONS_MAX = 64;
 
-/** Text and user ids in turn: the ids are at the odd places. */
+/** Splits a text into alternating plain text and user ids, with the ids at odd indices. */
 export function splitMentions(text: string, users: string[]): string[] {
   const ids = users
     .filter((user) => text.includes(`@${user}`))
@@ -17,7 +17,7 @@ export function mentionsIn(text: string, users: string[]): string[] {
   return [...new Set(found)].slice(0, MENTIONS_MAX);
 }
 
-/** The start of a mention that ends at the caret, without its `@`. */
+/** Returns the partial mention that ends at the caret, without its `@`. */
 export function mentionAt(text: string, caret: number): string | undefined {
   return /(?:^|\s)@(\S{0,128})$/.exec(text.slice(0, caret))?.[1];
 }

@@ -1,4 +1,4 @@
-// Times for people, in the page's language and the browser's regional habits.
+// Formats times in the page's language and the browser's regional format.
 
 import { computed } from "@preact/signals";
 import { language } from "./language.ts";
@@ -31,7 +31,7 @@ export function day(ms: number): string {
   return days >= -1 ? formats.value.relative.format(days, "day") : formats.value.day.format(ms);
 }
 
-/** The time if it is today, else the date; with its year if that is in doubt. */
+/** Returns the time for today and the date otherwise, with the year if it could be ambiguous. */
 export function brief(ms: number): string {
   const days = daysBetween(ms, Date.now());
   return days === 0 ? clock(ms) : formats.value[days > 300 ? "year" : "date"].format(ms);

@@ -1,4 +1,5 @@
-// The frame: the inbox beside whatever the route names. A narrow window shows one of the two.
+// The app layout: the inbox beside the view for the current route. A narrow window shows only one
+// of them.
 
 import { useSignalEffect } from "@preact/signals";
 import { useEffect } from "preact/hooks";

@@ -1,4 +1,5 @@
-// One line: the region, the edge, and what goes on. Trouble shows only when it lasts.
+// The connection status line: region, edge and current state. Problems are shown only if they
+// persist.
 
 import { useEffect, useState } from "preact/hooks";
 import { account, online, state, suspension, tabs } from "../connection/session.ts";

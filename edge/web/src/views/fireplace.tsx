@@ -1,4 +1,4 @@
-/** The picture of the sign-in and of empty views. */
+/** The illustration on the sign-in page and in empty views. */
 export function Fireplace() {
   return (
     <svg class="fireplace" viewBox="0 0 200 172" aria-hidden="true">

@@ -1,4 +1,4 @@
-// The keys that work everywhere, and the sheet that lists all keys.
+// The global keyboard shortcuts, and the dialog that lists all shortcuts.
 
 import { offers } from "../identity/config.ts";
 import * as inbox from "../model/inbox.ts";
@@ -25,7 +25,7 @@ const WITH_COMMAND: Record<string, () => void> = {
 export function onShortcut(event: KeyboardEvent): void {
   if (modal.value || event.defaultPrevented || event.isComposing) return;
   const { key, altKey, shiftKey } = event;
-  // Without search, the key stays the browser's.
+  // If search is not offered, leave the key to the browser.
   const bound = key === "f" && offers("search") ? showSearch : WITH_COMMAND[key];
   const command = (event.ctrlKey || event.metaKey) && !altKey && bound;
   const id = openId();

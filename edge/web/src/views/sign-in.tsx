@@ -1,4 +1,4 @@
-// The first view: the tenant's providers, and the dev login of a mesh on this machine.
+// The sign-in view: the tenant's identity providers, and the dev login for a local mesh.
 
 import { useEffect, useState } from "preact/hooks";
 import { type Account, devLogin } from "../identity/account.ts";
@@ -10,7 +10,7 @@ import { LanguageSelect } from "./dialogs/settings.tsx";
 import { Fireplace } from "./fireplace.tsx";
 
 interface Props {
-  /** Why the visit to a provider failed. */
+  /** The error from a failed sign-in at a provider. */
   error?: Error;
   onDone(account: Account): void;
 }

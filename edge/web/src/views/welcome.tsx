@@ -1,4 +1,5 @@
-// The views without a conversation. After a dev login they lead to a second window in another region.
+// The views shown when no conversation is open. After a dev login, they link to a second window in
+// another region.
 
 import { account, http, me } from "../connection/session.ts";
 import { config } from "../identity/config.ts";
@@ -43,7 +44,7 @@ export function FirstSteps() {
   );
 }
 
-/** Links that sign `user` in at the other edges of a mesh on this machine. */
+/** Links that sign `user` in at the other edges of a local mesh. */
 export function OtherRegions({ user }: { user: string }) {
   const edges = config.value?.edges.filter(({ region }) => region !== config.value?.region) ?? [];
   if (account.issuer || edges.length === 0) return null;
@@ -68,7 +69,10 @@ export function OtherRegions({ user }: { user: string }) {
   );
 }
 
-/** A link alone joins nothing: the members would learn who opened it. */
+/**
+ * Opening an invite link does not join automatically, because the members would learn who opened
+ * it.
+ */
 export function Invitation({ code }: { code: string }) {
   const join = async () =>
     enter(await http.post("/v1/invites/{code}", { path: { code } }), { replace: true });

@@ -1,10 +1,16 @@
-/** The changes of one conversation that arrived but may not be delivered yet, by `ver`. Pure. */
+/**
+ * Buffers the changes of one conversation that have arrived but cannot be delivered yet, ordered by
+ * `ver`. No I/O.
+ */
 
 import type { Change } from "../events.ts";
 
 export const HELD_MAX = 2_048;
 
-/** When it is full, the newest change is dropped and so is every later one: no new gap opens. */
+/**
+ * When the buffer is full, the newest change and all later ones are dropped, so that no new gap
+ * opens.
+ */
 export class HeldChanges {
   #changes: Change[] = [];
   #droppedFromVer = Infinity;

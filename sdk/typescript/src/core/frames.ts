@@ -1,4 +1,6 @@
-/** The envelopes of the stream, and the check that keeps a poison frame out of the outbox. Pure. */
+/**
+ * The frames of the stream, and the validation that keeps a poison frame out of the outbox. No I/O.
+ */
 
 import { HearthError } from "../error.ts";
 import type { ClientPayloads, ServerPayloads } from "../types.gen.ts";
@@ -21,7 +23,7 @@ export type ClientFrame = Frames<Omit<ClientPayloads, "ping">> | { type: "ping" 
 const FRAME_BYTES_MAX = 65_536;
 const FRAME_DEPTH_MAX = 32;
 
-/** Gives nothing for a malformed frame. */
+/** Parses a frame. Returns `undefined` if it is malformed. */
 export function parse(text: string): ServerFrame | undefined {
   try {
     const frame = JSON.parse(text);
@@ -36,14 +38,14 @@ export function frameOf(id: string, { conversation, type, payload }: Operation):
 }
 
 /**
- * A copy of the operation as plain JSON. Throws where the edge could not say which frame it refuses:
- * such an entry would be sent again for ever.
+ * Returns a copy of the operation as plain JSON. Throws for an operation that the edge would reject
+ * without being able to identify the frame, because such an entry would be resent forever.
  */
 export function checked(id: string, { conversation, type, payload }: Operation): Operation {
   const text = wellFormed(JSON.stringify({ conversation, type, payload }));
   const operation: Operation = JSON.parse(text);
   if (!/^[\w-]{1,64}$/.test(id) || typeof conversation !== "string") {
-    const message = "it needs a conversation, and an id of 1 to 64 characters of A-Za-z0-9_-";
+    const message = "a conversation and an id of 1 to 64 characters A-Za-z0-9_- are required";
     throw new HearthError({ code: "bad_request", message });
   }
   const bytes = new TextEncoder().encode(JSON.stringify(frameOf(id, operation))).length;
@@ -53,9 +55,12 @@ export function checked(id: string, { conversation, type, payload }: Operation):
   return operation;
 }
 
-/** A text that was cut inside an emoji has a lone surrogate, which UTF-8 cannot carry. */
+/**
+ * Replaces lone surrogates, which UTF-8 cannot encode. They occur in text that was cut inside an
+ * emoji.
+ */
 function wellFormed(json: string): string {
-  // `JSON.stringify` escapes only the lone ones, in keys and values alike.
+  // `JSON.stringify` escapes only lone surrogates, in both keys and values.
   return json.replace(/(\\\\)|\\ud[89a-f]../g, (_, backslash) => backslash ?? "\uFFFD");
 }
 

@@ -1,7 +1,8 @@
 /**
- * When to ping an edge, and when to leave it. Pure: `now` is passed in.
+ * Decides when to ping an edge and when to disconnect from it. No I/O: `now` is passed in.
  *
- * Only an unanswered ping loses an edge. Silence alone proves nothing: timers sleep in hidden tabs.
+ * Only an unanswered ping marks an edge as lost. Silence alone proves nothing, because timers are
+ * suspended in hidden tabs.
  */
 
 const PROBE_TIMEOUT_MS = 5_000;
@@ -17,7 +18,7 @@ export class Liveness {
   #pingAt: number;
   #lostAt = Infinity;
   #stalledAt = Infinity;
-  /** When the silence of an edge that owes an answer calls for a ping. */
+  /** The time at which to ping an edge that has been silent while a response is outstanding. */
   #doubtAt = Infinity;
 
   constructor(timing: Timing, now: number) {
@@ -33,20 +34,20 @@ export class Liveness {
     this.#stalledAt = Infinity;
   }
 
-  /** What the client waits for at present. */
+  /** Records which responses the client is currently waiting for. */
   waits({ ack, sync }: { ack: boolean; sync: boolean }, now: number): void {
     const { silenceMaxMs, stallMaxMs } = this.#timing;
     this.#doubtAt = ack || sync ? Math.min(this.#doubtAt, now + silenceMaxMs / 2) : Infinity;
     this.#stalledAt = ack ? Math.min(this.#stalledAt, now + stallMaxMs) : Infinity;
   }
 
-  /** The device woke up or changed its network: the edge must answer soon. */
+  /** Pings immediately with a short timeout, after the device has woken up or changed networks. */
   probe(now: number): void {
     this.#pingAt = now;
     this.#lostAt = Math.min(this.#lostAt, now + PROBE_TIMEOUT_MS);
   }
 
-  /** What is due. A ping counts as sent. */
+  /** Returns the action that is due. A returned ping counts as sent. */
   due(now: number): "lost" | "stalled" | "ping" | undefined {
     if (now >= this.#lostAt) return "lost";
     if (now >= this.#stalledAt) return "stalled";

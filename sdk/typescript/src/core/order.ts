@@ -1,25 +1,29 @@
 /**
- * The order of one conversation: duplicates are dropped, gaps are asked for, and nothing is
- * delivered past a gap. Pure.
+ * Orders the changes of one conversation: duplicates are dropped, gaps are requested, and nothing
+ * is delivered past a gap. No I/O.
  *
- * A gap is repaired by `ver`, which brings edits and reactions too. Where no `ver` is known, or too
+ * A gap is repaired by `ver`, which also recovers edits and reactions. If no `ver` is known or too
  * much is missing, it is repaired by `seq`.
  *
- * In class `region` history may fork: after a lost region, other changes get the same numbers under
- * a higher epoch. So each session first probes for the last message that both histories share.
+ * The history of a single-region conversation may fork: after the loss of a region, different
+ * changes reuse the same numbers under a higher epoch. Each session therefore first probes for the
+ * last message that both histories share.
  */
 
 import type { Change, ClientEvent } from "../events.ts";
 import { HeldChanges } from "./changes.ts";
 import { type Traits, traitsOf } from "./traits.ts";
 
-/** How far a program has a conversation. */
+/** The position up to which the application has received a conversation. */
 export interface Cursor {
-  /** The last message; 0 for none. */
+  /** The seq of the last message, or 0 if there is none. */
   seq: number;
-  /** The last change. Without it, earlier edits, deletions and reactions are not delivered. */
+  /**
+   * The version of the last change. Without it, earlier edits, deletions and reactions are not
+   * delivered.
+   */
   ver?: number;
-  /** The highest epoch seen. Without it, an earlier fork goes unnoticed. */
+  /** The highest epoch seen. Without it, an earlier fork is not detected. */
   epoch?: number;
 }
 
@@ -37,23 +41,28 @@ export interface Head {
 
 interface Probe {
   afterSeq: number;
-  /** A change has proved the fork. A short history alone does not: an edge may lag. */
+  /**
+   * Whether a change has proved a fork. A short history alone is no proof, because an edge may lag.
+   */
   forked: boolean;
   /** The last delivered message that the edge has confirmed. */
   shared?: Cursor;
 }
 
-/** The generators move the cursor with each event that the caller takes. */
+/** The generators advance the cursor with each event that the caller consumes. */
 export class Order {
   readonly #conversation: string;
   readonly #traits: Traits;
   readonly #held = new HeldChanges();
   #at: Partial<Cursor>;
-  /** `stale`: asked, but the answer will not count. */
+  /** `stale` means that a request is in flight but its response will be ignored. */
   #repair: "whole" | "wanted" | "asked" | "stale" = "whole";
   #bySeq: boolean;
   #probe: Probe | undefined;
-  /** The last probe missed delivered messages. The next change shows whether they are lost. */
+  /**
+   * True if the last probe did not confirm all delivered messages. The next change shows whether
+   * they were lost.
+   */
   #isUnconfirmed = false;
 
   /** Without a cursor, delivery starts at the first change that arrives. */
@@ -77,7 +86,7 @@ export class Order {
     return this.#repair === "wanted";
   }
 
-  /** Takes a change as it arrived, and yields those that may be delivered now. */
+  /** Accepts a change in arrival order, and yields the changes that can now be delivered. */
   *take(change: Change): Generator<ClientEvent> {
     const { ver, epoch } = change.payload;
     if (this.#provesFork(change)) {
@@ -93,7 +102,10 @@ export class Order {
     if (this.#held.first && this.isWhole) this.#repair = "wanted";
   }
 
-  /** Changes were missed, or dropped for lack of room. An answer under way no longer counts. */
+  /**
+   * Records that changes were missed, or dropped because the buffer was full. A response in flight
+   * will be ignored.
+   */
   interrupt(forked: boolean = this.#probe?.forked ?? false): void {
     const { seq = 0, epoch } = this.#at;
     if (forked || (this.#traits.mayFork && seq > 0 && epoch !== undefined)) {
@@ -103,13 +115,13 @@ export class Order {
     this.#repair = this.isWhole || this.wantsSync ? "wanted" : "stale";
   }
 
-  /** The session or its `sync` failed: no answer will come. */
+  /** Records that the session or its `sync` failed, so no response will arrive. */
   unanswered(): void {
     this.interrupt();
     this.#repair = "wanted";
   }
 
-  /** What to ask the edge. It counts as asked. */
+  /** Returns the request to send to the edge, and marks it as sent. */
   ask(): Question {
     const { seq = 0, ver = 0 } = this.#at;
     this.#repair = "asked";
@@ -118,7 +130,10 @@ export class Order {
     return this.#bySeq ? { by: "seq", after: seq } : { by: "ver", after: ver };
   }
 
-  /** `sync.reset`: the edge does not send so many changes. The messages are asked for by `seq`. */
+  /**
+   * Handles `sync.reset`: the edge will not send that many changes, so the messages are requested
+   * by `seq`.
+   */
   *reset(head: Head): Generator<ClientEvent> {
     this.#at.seq ??= head.seq;
     this.#bySeq = true;
@@ -126,7 +141,7 @@ export class Order {
     yield { type: "outdated", conversation: this.#conversation };
   }
 
-  /** `sync.done`: the edge has sent what was asked for, up to `head`. */
+  /** Handles `sync.done`: the edge has sent the requested changes up to `head`. */
   *answered(head: Head): Generator<ClientEvent> {
     const counts = this.#repair === "asked";
     this.#repair = "wanted";
@@ -137,7 +152,7 @@ export class Order {
     yield* this.#release(true);
     if (this.#held.overflowed) return;
     this.#at.seq ??= head.seq;
-    // A message that is still missing may lie before the cursor's `ver`.
+    // A message that is still missing may precede the cursor's `ver`.
     this.#bySeq = this.#at.seq < head.seq || this.#held.first !== undefined;
     if (this.#bySeq) return;
     this.#at.ver = Math.max(this.#at.ver ?? 0, head.ver);
@@ -155,10 +170,10 @@ export class Order {
     const shared = probe.shared ?? { seq: 0 };
     this.#isUnconfirmed = !probe.forked && shared.seq < seq;
     if (probe.forked) return yield* this.#rewind(shared);
-    // They come again, and are judged then.
+    // Drop the buffered changes. They are sent again and evaluated then.
     if (this.#isUnconfirmed) this.#held.clear();
     yield* this.#release(false);
-    // The probe has brought the missed messages. Often nothing else has changed.
+    // The probe has already fetched the missed messages, and often nothing else has changed.
     if ((this.#at.ver ?? 0) >= head.ver) yield* this.#repaired(head);
   }
 
@@ -169,11 +184,14 @@ export class Order {
     this.#bySeq = shared.ver === undefined;
     this.#held.clear();
     if (lostMessages) yield { type: "rewound", conversation, seq: shared.seq };
-    // Edits of the shared messages may be lost too.
+    // Edits of the shared messages may have been lost too.
     yield { type: "outdated", conversation };
   }
 
-  /** `maySkip`: the edge has left out nothing that this user is told of. */
+  /**
+   * Yields the buffered changes that are next in order. `maySkip` allows gaps in `ver`, because the
+   * edge has omitted nothing that this user should receive.
+   */
   *#release(maySkip: boolean): Generator<Change> {
     for (
       let next = this.#held.first;
@@ -202,7 +220,9 @@ export class Order {
     return type === "message" ? payload.seq <= seq : payload.ver <= ver;
   }
 
-  /** Whether the change stands in the place of one that was delivered under a lower epoch. */
+  /**
+   * Returns whether the change takes the position of one that was delivered under a lower epoch.
+   */
   #provesFork(change: Change): boolean {
     const { ver = 0, epoch = Infinity } = this.#at;
     const isTaken = this.#isUnconfirmed || this.#isDelivered(change) || change.payload.ver <= ver;

@@ -1,8 +1,8 @@
 /**
- * What is not yet acknowledged, in order, per conversation. Pure: `now` is passed in.
+ * The unacknowledged operations, in order per conversation. No I/O: `now` is passed in.
  *
- * One entry of a conversation is on the wire at a time, so no retry can overtake. An entry is always
- * sent under the same id, so the home appends it once.
+ * Only one entry per conversation is in flight at a time, so retries cannot reorder entries. An
+ * entry is always sent with the same id, so the server appends it only once.
  */
 
 import { type Failure, isDoubtful, isRetryable } from "../error.ts";
@@ -15,24 +15,24 @@ export type Operation = {
   [Type in Acknowledged]: { conversation: string; type: Type; payload: ClientPayloads[Type] };
 }[Acknowledged];
 
-/** An operation on its way. Every change makes a new object. */
+/** An operation in the outbox. Every change creates a new object. */
 export type OutboxEntry = Operation & {
   /** The `client_msg_id`. */
   id: string;
   /** Entries of a conversation are sent in the order of this number. */
   position: number;
-  /** By this device's wall clock. */
+  /** The time at which the entry was queued, by this device's wall clock. */
   queuedAtMs: number;
-  /** A `failed` entry stays until it is retried or discarded. It holds up no other. */
+  /** A `failed` entry remains until it is retried or discarded. It does not block other entries. */
   status: "queued" | "sending" | "acked" | "failed" | "discarded";
   ack?: AckPayload;
-  /** Why it failed, or why it waits. */
+  /** The reason why the entry failed or is waiting for a retry. */
   error?: Failure;
 };
 
-/** How often a doubtful refusal is retried. */
+/** Maximum number of retries after an error that may or may not be temporary. */
 const DOUBTS_MAX = 8;
-/** The pause before a retry, when the edge names none. It doubles each time. */
+/** The initial retry delay if the edge specifies none. It doubles with each retry. */
 const RETRY_MIN_MS = 50;
 const RETRY_MAX_MS = 2_000;
 
@@ -49,20 +49,20 @@ export class Outbox {
     return this.#entries.get(id);
   }
 
-  /** Puts the entry behind all others. */
+  /** Appends the entry after all others. */
   push(entry: OutboxEntry): OutboxEntry {
     this.#remove(entry);
     return this.#update(entry);
   }
 
-  /** The entries to send now. They count as sent. */
+  /** Returns the entries to send now, and marks them as sent. */
   due(now: number): OutboxEntry[] {
     return this.#sendable()
       .filter((entry) => this.#notBefore(entry) <= now)
       .map((entry) => this.#update({ ...entry, status: "sending", error: undefined }));
   }
 
-  /** When `due` has something, if nothing else happens. */
+  /** Returns the time at which `due` will next return an entry, unless something else changes. */
   wakesAt(): number {
     return Math.min(...this.#sendable().map((entry) => this.#notBefore(entry)));
   }
@@ -82,21 +82,21 @@ export class Outbox {
     return this.#update({ ...entry, status: mayPass ? "queued" : "failed", error });
   }
 
-  /** An entry that is on the wire cannot be discarded. */
+  /** Removes an entry. An entry that is in flight cannot be discarded. */
   discard(id: string): OutboxEntry | undefined {
     const entry = this.find(id);
     if (!entry || entry.status === "sending") return undefined;
     return this.#remove({ ...entry, status: "discarded" });
   }
 
-  /** The connection is gone: the next one sends everything again, at once. */
+  /** Handles a lost connection. The next connection resends all entries immediately. */
   disconnected(): OutboxEntry[] {
     this.#retries.clear();
     const unanswered = this.entries.filter((entry) => entry.status === "sending");
     return unanswered.map((entry) => this.#update({ ...entry, status: "queued" }));
   }
 
-  /** The first entry of each conversation, unless it is on the wire. */
+  /** Returns the first entry of each conversation, unless it is in flight. */
   #sendable(): OutboxEntry[] {
     const firsts = new Map<string, OutboxEntry>();
     for (const entry of this.#entries.values()) {

@@ -1,14 +1,16 @@
-/** How the user wants to be seen, and whom they watch. Every session is told again. Pure. */
+/**
+ * The user's chosen presence and the users they watch. Both are resent in every session. No I/O.
+ */
 
 import type { PresenceChoice } from "../types.gen.ts";
 import type { ClientFrame } from "./frames.ts";
 
-/** Keeps a frame within its limit, however long the ids are. */
+/** Keeps a frame within its size limit, even with the longest ids. */
 const USERS_PER_FRAME = 200;
 
 export class Presence {
   readonly #watched = new Set<string>();
-  /** Users whose watch has changed since the edge was told. */
+  /** Users whose watch status has changed since it was last sent to the edge. */
   readonly #unsent = new Set<string>();
   #choice: PresenceChoice | undefined;
   #sentChoice: PresenceChoice | undefined;
@@ -33,7 +35,10 @@ export class Presence {
     this.watch(this.#watched);
   }
 
-  /** The own state goes first, so nobody sees an invisible user come. */
+  /**
+   * Yields the frames to send. The user's own state goes first, so that an invisible user never
+   * appears online.
+   */
   *due(): Generator<ClientFrame> {
     const state = this.#choice;
     if (state && state !== this.#sentChoice) yield { type: "presence.set", payload: { state } };

@@ -1,16 +1,19 @@
 /**
- * Receipts on their way to the edge: the highest of each conversation, once a second. Pure.
+ * Batches receipts for the edge: only the highest per conversation is sent, once per second. No
+ * I/O.
  *
- * Nobody acknowledges a receipt, so the next session repeats the recent ones.
+ * Receipts are not acknowledged, so the next session resends the recent ones.
  */
 
 import type { ReceiptKind } from "../types.gen.ts";
 import type { ClientFrame } from "./frames.ts";
 
 const INTERVAL_MS = 1_000;
-/** Stays below the edge's rate of frames when the user marks everything as read. */
+/** Keeps the client below the edge's frame rate limit when the user marks everything as read. */
 const BATCH_MAX = 25;
-/** A receipt is durable when its session was heard from so much later. */
+/**
+ * A receipt is assumed to be durable if its session still received data this long after sending it.
+ */
 const KEPT_MS = 30_000;
 
 interface Receipt {
@@ -21,7 +24,7 @@ interface Receipt {
 }
 
 export class Receipts {
-  /** At most two for each conversation of the user. */
+  /** At most two entries per conversation of the user. */
   readonly #receipts = new Map<string, Receipt>();
   readonly #unsent = new Set<Receipt>();
   #notBefore = 0;
@@ -35,7 +38,10 @@ export class Receipts {
     this.#unsent.add(receipt);
   }
 
-  /** The messages after `seq` are lost. Those that take their numbers need receipts of their own. */
+  /**
+   * Handles the loss of the messages after `seq`. The messages that reuse their numbers need new
+   * receipts.
+   */
   rewind(conversation: string, seq: number): void {
     for (const receipt of this.#receipts.values()) {
       if (receipt.conversation === conversation) receipt.seq = Math.min(receipt.seq, seq);

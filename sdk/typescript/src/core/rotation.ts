@@ -1,4 +1,4 @@
-/** Which edge is next, and when. Pure: randomness is passed in. */
+/** Chooses the next edge to try, and the delay before it. No I/O: randomness is passed in. */
 
 import type { Bounds } from "../options.ts";
 
@@ -6,12 +6,15 @@ const SUGGESTED_MAX = 8;
 
 type Backoff = Pick<Bounds, "backoffMinMs" | "backoffMaxMs">;
 
-/** An edge with TLS may name only edges with TLS: the token would travel in the clear. */
+/**
+ * Returns whether `edge` may refer the client to `other`. An edge with TLS may refer only to edges
+ * with TLS, so that the token is never sent in plain text.
+ */
 export function mayName(edge: string, other: string): boolean {
   return !edge.startsWith("https:") || other.startsWith("https:");
 }
 
-/** Suggested edges come first, then the program's own, then those just left. */
+/** Tries suggested edges first, then the application's own, and recently left edges last. */
 export class Rotation {
   readonly #backoff: Backoff;
   readonly #avoided = new Set<string>();
@@ -22,7 +25,9 @@ export class Rotation {
     this.#backoff = backoff;
   }
 
-  /** This edge comes last in the next round. The alternatives that it named come next. */
+  /**
+   * Moves this edge to the end of the next round, and queues the alternatives that it suggested.
+   */
   avoid(edge: string, alternatives: string[] = []): void {
     this.#avoided.add(edge);
     const named = alternatives.filter((url) => mayName(edge, url));
@@ -44,13 +49,16 @@ export class Rotation {
     }
   }
 
-  /** The pause after a failed round. Full jitter spreads the clients that lost the same edge. */
+  /**
+   * Returns the delay after a failed round. Full jitter spreads out the clients that lost the same
+   * edge.
+   */
   failed(random: number): number {
     const { backoffMinMs, backoffMaxMs } = this.#backoff;
     return random * Math.min(backoffMinMs * 2 ** this.#failedRounds++, backoffMaxMs);
   }
 
-  /** A session lived long enough to count as a success. */
+  /** Resets the backoff after a session has lasted long enough to count as a success. */
   settled(): void {
     this.#failedRounds = 0;
   }

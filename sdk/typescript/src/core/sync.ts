@@ -1,4 +1,7 @@
-/** The orders of all conversations, and the `sync` frames that repair them. Pure. */
+/**
+ * Tracks the ordering state of all conversations, and creates the `sync` frames that repair gaps.
+ * No I/O.
+ */
 
 import { type Failure, isDoubtful, isRetryable } from "../error.ts";
 import type { Change, ClientEvent } from "../events.ts";
@@ -6,15 +9,18 @@ import type { JoinedPayload, LeftPayload, SyncDonePayload } from "../types.gen.t
 import type { ClientFrame } from "./frames.ts";
 import { type Cursor, type Head, Order } from "./order.ts";
 
-/** Conversations in one frame: few, so that a refusal costs little. */
+/**
+ * Maximum number of conversations per frame. Kept small, so that a rejected frame is cheap to
+ * retry.
+ */
 const BATCH_MAX = 64;
-/** Frames without an answer. The edge stops reading a session that has too many. */
+/** Maximum number of unanswered frames. The edge stops reading from a session that has too many. */
 const OPEN_MAX = 16;
 const RETRY_MS = 200;
-/** No `client_msg_id` begins so. */
+/** Prefix of `sync` frame ids. No `client_msg_id` can start with it. */
 const ID_PREFIX = "#";
 
-/** Where events go. */
+/** The destination of events. */
 export interface Sink {
   emit(event: ClientEvent): void;
   readonly hasRoom: boolean;
@@ -23,9 +29,9 @@ export interface Sink {
 export class Syncs {
   readonly #sink: Sink;
   readonly #orders = new Map<string, Order>();
-  /** The orders that are not whole. */
+  /** The conversations that have a gap to repair. */
   readonly #repairing = new Map<string, Order>();
-  /** What each unanswered frame asks about. */
+  /** The conversations requested by each unanswered frame. */
   readonly #open = new Map<string, Map<string, Order>>();
   /** The `ver` at which the user last joined or left. */
   readonly #memberships = new Map<string, number>();
@@ -69,13 +75,13 @@ export class Syncs {
     const known = this.#orders.get(conversation);
     const order = known ?? new Order(conversation);
     this.#orders.set(conversation, order);
-    // A first change always passes: without it there is no cursor to ask from.
+    // The first change is always delivered, because without it there is no cursor to resume from.
     const staysAtEdge = known && !this.#sink.hasRoom;
     if (staysAtEdge) order.interrupt();
     this.#deliver(conversation, staysAtEdge ? [] : order.take(change));
   }
 
-  /** Delivery of a new conversation starts where the user joined it. */
+  /** Handles a join. Delivery of a new conversation starts at the point where the user joined. */
   joined(payload: JoinedPayload): void {
     const { conversation_id: conversation, ver, epoch } = payload;
     if (!this.#noteMembership(conversation, ver)) return;
@@ -102,7 +108,7 @@ export class Syncs {
     this.#deliver(conversation, this.#orders.get(conversation)?.reset(head));
   }
 
-  /** The first frame of a session that replaces another. */
+  /** Returns the first frame of a session that replaces another. */
   resume(ticket: string): ClientFrame {
     const { id, payload } = this.#ask();
     this.#resumeId = id;
@@ -117,7 +123,7 @@ export class Syncs {
     return this.#open.size < OPEN_MAX && this.#wanted().length > 0 ? this.#notBefore : Infinity;
   }
 
-  /** Whether `re` names one of these frames. */
+  /** Returns whether `re` refers to one of these frames. */
   owns(re: string): boolean {
     return re.startsWith(ID_PREFIX);
   }
@@ -131,14 +137,16 @@ export class Syncs {
     }
   }
 
-  /** A final refusal costs only the conversation that it is about. */
+  /**
+   * Handles an error response. A permanent error affects only the conversation that it concerns.
+   */
   refused(re: string, about: string | undefined, error: Failure, now: number): void {
     const asked = this.#close(re, about);
     const isTicket = re === this.#resumeId && about === undefined;
     const mayPass = isRetryable(error) || isDoubtful(error);
     const isFinal = !mayPass && !isTicket;
     if (mayPass) this.#notBefore = now + (error.retryAfterMs ?? RETRY_MS);
-    // Asking one by one finds the conversation that spoils the frame.
+    // Request conversations one at a time, to find the one that caused the frame to be rejected.
     if (isFinal && asked.length > 1) this.#batch = 1;
     for (const [conversation, order] of asked) {
       if (isFinal && asked.length === 1) this.#giveUp(conversation, error);
@@ -146,7 +154,7 @@ export class Syncs {
     }
   }
 
-  /** The next session asks for everything that may have been missed. */
+  /** Handles a lost connection. The next session requests everything that may have been missed. */
   disconnected(): void {
     this.#open.clear();
     this.#announced.clear();
@@ -171,7 +179,10 @@ export class Syncs {
     return { id, payload: { after: maps.seq, after_ver: maps.ver } };
   }
 
-  /** Ends a frame's questions, or one of them. Returns those whose order is still followed. */
+  /**
+   * Closes all requests of a frame, or one of them. Returns those whose conversation is still
+   * followed with the same `Order`.
+   */
   #close(re: string, only?: string): [string, Order][] {
     const asked = [...(this.#open.get(re) ?? [])];
     if (only === undefined) this.#open.delete(re);
@@ -190,7 +201,7 @@ export class Syncs {
     else this.#sink.emit({ type: "error", conversation, error });
   }
 
-  /** Emits the events of an order, and notes where it stands then. */
+  /** Emits a conversation's events and updates its repair status. */
   #deliver(conversation: string, events: Iterable<ClientEvent> = []): void {
     const order = this.#orders.get(conversation);
     if (!order) return;
@@ -205,7 +216,7 @@ export class Syncs {
     if (toSeq && toSeq <= (order.cursor?.seq ?? 0)) this.#announced.delete(conversation);
   }
 
-  /** False for a join or a leave that was delivered before. */
+  /** Records a join or a leave. Returns false if it was already delivered. */
   #noteMembership(conversation: string, ver: number): boolean {
     if (ver <= (this.#memberships.get(conversation) ?? 0)) return false;
     this.#memberships.set(conversation, ver);

@@ -1,9 +1,15 @@
-/** What the first byte of a conversation's id tells: see `ConversationId` in crates/wire. */
+/**
+ * The properties encoded in the first byte of a conversation id. See `ConversationId` in
+ * crates/wire.
+ */
 
 export interface Traits {
-  /** Class `region`: a lost region may take delivered changes with it. */
+  /**
+   * True for a single-region conversation, in which the loss of a region may discard delivered
+   * changes.
+   */
   mayFork: boolean;
-  /** A channel: members are not told of every change, so `ver` skips. */
+  /** True for a channel, whose members do not receive every change, so `ver` has gaps. */
   maySkip: boolean;
 }
 
@@ -11,7 +17,10 @@ const BASE32 = "abcdefghijklmnopqrstuvwxyz234567";
 const VERSION = 1;
 const KIND_CHANNEL = 4;
 
-/** An id of another version gets the careful traits, which only cost more `sync` frames. */
+/**
+ * Decodes the traits. An id of an unknown version gets conservative ones, which only cost more
+ * `sync` frames.
+ */
 export function traitsOf(conversation: string): Traits {
   const digit = (at: number) => BASE32.indexOf(conversation.charAt("cnv_".length + at));
   const byte = (digit(0) << 3) | (digit(1) >> 2);

@@ -1,13 +1,13 @@
-/** Which starts and stops of typing are news to the edge. Pure. */
+/** Decides which typing signals need to be sent to the edge. No I/O. */
 
-/** The edge passes on no more. */
+/** The edge forwards at most one start signal in this interval. */
 const INTERVAL_MS = 2_000;
 
 export class Typing {
-  /** At most one for each conversation of the user. */
+  /** At most one entry per conversation of the user. */
   readonly #startedAt = new Map<string, number>();
 
-  /** A signal that is news counts as sent. */
+  /** Returns whether the signal should be sent, and if so marks it as sent. */
   isNews(conversation: string, active: boolean, now: number): boolean {
     if (!active) return this.#startedAt.delete(conversation);
     if (now < (this.#startedAt.get(conversation) ?? -Infinity) + INTERVAL_MS) return false;

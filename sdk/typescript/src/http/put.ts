@@ -1,6 +1,9 @@
-/** Bytes to a signed URL, tried once. The URL may be a bucket's, so it never gets the token. */
+/**
+ * Uploads data to a signed URL, without retries. The URL may belong to a bucket, so the token is
+ * never sent.
+ */
 
-/** A line that takes no byte for so long is dead. */
+/** A connection that accepts no data for this long is considered dead. */
 const STALL_MS = 60_000;
 
 export interface Put {
@@ -14,14 +17,14 @@ export interface Put {
 
 export async function put(request: Put): Promise<void> {
   request.signal?.throwIfAborted();
-  // `fetch` tells no progress.
+  // `fetch` does not report upload progress.
   const { status } = await ("XMLHttpRequest" in globalThis
     ? withProgress(request)
     : fetch(request.url, request));
   if (status < 200 || status > 299) throw new Error(`the upload ended with status ${status}`);
 }
 
-/** Every failure of the line gives status 0. */
+/** Uploads with progress events. Every network failure results in status 0. */
 function withProgress({
   method,
   url,
@@ -33,7 +36,7 @@ function withProgress({
   const request = new XMLHttpRequest();
   request.open(method, url);
   for (const [name, value] of Object.entries(headers)) {
-    // The browser sets this one itself.
+    // The browser sets this header itself.
     if (name.toLowerCase() !== "content-length") request.setRequestHeader(name, value);
   }
   const abort = () => request.abort();

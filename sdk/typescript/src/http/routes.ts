@@ -1,10 +1,10 @@
-/** The types of requests and answers, looked up in the generated `paths`. No code. */
+/** Request and response types, derived from the generated `paths`. Contains no runtime code. */
 
 import type { paths } from "../types.gen.ts";
 
 export type Method = "get" | "post" | "put" | "patch" | "delete";
 
-/** These answer with a stream, not with JSON. */
+/** These routes respond with a stream instead of JSON. */
 type Streams = "/v1/stream" | "/v1/events";
 
 type RoutesOf<M extends Method> = {
@@ -21,12 +21,12 @@ type Input<Op> = Op extends { parameters: infer Parameters }
   ? Omit<Parameters, "header" | "cookie"> & Body<Op> & { signal?: AbortSignal }
   : never;
 
-/** The input may be left out when all its fields may. */
+/** The input is optional if all its fields are. */
 type Arguments<Op> = object extends Input<Op> ? [input?: Input<Op>] : [input: Input<Op>];
 
 type Answer<Op> = Op extends { responses: infer All } ? Json<All[keyof All]> : never;
 
-/** A request with this method, to any route that has it. */
+/** A function that sends a request with this method to any route that supports it. */
 export type Call<M extends Method> = <Route extends RoutesOf<M>>(
   route: Route,
   ...input: Arguments<paths[Route][M]>

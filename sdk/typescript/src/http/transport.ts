@@ -1,4 +1,4 @@
-/** One HTTP request to one edge, tried once. */
+/** Sends one HTTP request to one edge, without retries. */
 
 import { HearthError } from "../error.ts";
 import type { Problem } from "../types.gen.ts";
@@ -11,7 +11,7 @@ export interface Attempt {
   signal: AbortSignal;
 }
 
-/** Gives the JSON of the answer. Throws a `HearthError` for a refusal. */
+/** Returns the JSON body of the response. Throws a `HearthError` for an error response. */
 export async function request<Answer>(send: typeof fetch, attempt: Attempt): Promise<Answer> {
   const { url, method = "GET", token, body, signal } = attempt;
   const headers: Record<string, string> = {};
@@ -20,7 +20,7 @@ export async function request<Answer>(send: typeof fetch, attempt: Attempt): Pro
   const response = await send(url, { method, headers, body: JSON.stringify(body), signal });
   if (response.status === 204) return undefined as Answer;
   if (response.ok) return response.json();
-  // A proxy in between answers without a problem document.
+  // An intermediate proxy may respond without a problem document.
   const problem: Problem | undefined = await response.json().catch(() => undefined);
   const headerMs = Number(response.headers.get("retry-after")) * 1_000 || undefined;
   throw new HearthError({

@@ -1,8 +1,8 @@
 /**
- * One attempt at one edge: stream token, upgrade, `hello`.
+ * One connection attempt to one edge: stream token, upgrade, `hello`.
  *
- * A browser cannot see why an upgrade was refused. `POST /v1/ws/token` makes the same checks and
- * answers with a problem, so it always comes first.
+ * A browser cannot see why a WebSocket upgrade was rejected. `POST /v1/ws/token` performs the same
+ * checks and returns a problem document, so it is always called first.
  */
 
 import { parse } from "../core/frames.ts";
@@ -14,11 +14,14 @@ export interface Connection {
   edge: string;
   socket: WebSocket;
   hello: Hello;
-  /** The identity token that the session began with. */
+  /** The identity token with which the session started. */
   token: string;
 }
 
-/** `adopt` runs inside the event of `hello`: the next frame may follow before any promise does. */
+/**
+ * Connects to an edge. `adopt` runs synchronously in the `hello` handler, because the next frame
+ * may arrive before a promise resolves.
+ */
 export async function dial<Session>(
   settings: Settings,
   { edge, token, signal }: { edge: string; token: string; signal: AbortSignal },
@@ -41,7 +44,10 @@ export async function dial<Session>(
   });
 }
 
-/** Does not wait for the closing handshake: on a half-open line it never ends. */
+/**
+ * Closes the socket without waiting for the closing handshake, which never completes on a half-open
+ * connection.
+ */
 export function hangUp(socket: WebSocket): void {
   socket.onmessage = socket.onclose = null;
   socket.close(1000);

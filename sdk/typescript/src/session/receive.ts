@@ -1,4 +1,4 @@
-/** What a frame of the edge changes in the parts that outlive a session. */
+/** Applies a frame from the edge to the state that outlives a session. */
 
 import type { ServerFrame } from "../core/frames.ts";
 import type { Presence } from "../core/presence.ts";
@@ -8,7 +8,7 @@ import type { Emitter } from "../emitter.ts";
 import type { Settings } from "../options.ts";
 import type { Sends } from "../sends.ts";
 
-/** Everything that outlives a session. */
+/** The client state that outlives a session. */
 export interface Parts {
   settings: Settings;
   emitter: Emitter;
@@ -60,7 +60,7 @@ export function receive(parts: Parts, frame: ServerFrame, now: number): unknown 
     case "error":
       return refused(parts, frame as Refusal, now);
     default:
-      // These concern only the session. A frame of a later version is skipped.
+      // These frames concern only the session. Frames from a later protocol version are ignored.
       return type satisfies "hello" | "goaway" | "pong" | "token.renewed";
   }
 }

@@ -1,20 +1,23 @@
-/** Fresh tokens for `token.renew`, so that a session outlives the token that it began with. */
+/** Obtains fresh tokens for `token.renew`, so that a session can outlive its initial token. */
 
 import type { Settings } from "../options.ts";
 import { sleep } from "../waiting.ts";
 import type { Connection } from "./dial.ts";
 
 const PAUSE_MIN_MS = 1_000;
-/** An edge ends a session after a day, whatever its token says. */
+/** An edge ends a session after a day, regardless of its token's expiry. */
 const PAUSE_MAX_MS = 12 * 60 * 60 * 1_000;
 
-/** Yields tokens that last longer. Each is asked for when half of the remaining time is over. */
+/**
+ * Yields tokens with later expiry times. Each is requested when half of the remaining lifetime has
+ * passed.
+ */
 export async function* renewals(
   settings: Settings,
   { hello, token }: Connection,
   signal: AbortSignal,
 ): AsyncGenerator<string> {
-  // The edge's clock counts: the device's may be wrong.
+  // Use the edge's clock, because the device's may be wrong.
   const offsetMs = hello.server_time_ms - settings.now();
   let expiresAtMs = expiryOf(token);
   for (;;) {
@@ -28,12 +31,12 @@ export async function* renewals(
       expiresAtMs = expiryOf(fresh);
       yield fresh;
     } catch {
-      // The provider may be down. The next turn asks again, sooner.
+      // The provider may be down. The next iteration retries after a shorter delay.
     }
   }
 }
 
-/** The `exp` of a JWT in milliseconds, or 0. Only the edge verifies it. */
+/** Returns the `exp` claim of a JWT in milliseconds, or 0. Only the edge verifies the token. */
 function expiryOf(token: string): number {
   try {
     const [, claims = ""] = token.split(".");

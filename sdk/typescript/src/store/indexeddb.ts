@@ -1,4 +1,6 @@
-/** The outbox in a browser's IndexedDB: it survives a reload, a crash and a loss of power. */
+/**
+ * Stores the outbox in a browser's IndexedDB, where it survives reloads, crashes and power loss.
+ */
 
 import type { OutboxEntry } from "../core/outbox.ts";
 import type { Store } from "../store.ts";
@@ -9,7 +11,9 @@ export class IndexedDbStore implements Store {
   readonly #name: string;
   #database: Promise<IDBDatabase> | undefined;
 
-  /** `account` must differ between users and tenants: a client sends whatever its store holds. */
+  /**
+   * `account` must be unique per user and tenant, because a client sends every entry in its store.
+   */
   constructor(account: string) {
     this.#name = `hearth-outbox:${account}`;
   }
@@ -26,7 +30,7 @@ export class IndexedDbStore implements Store {
     return this.#transact("readwrite", (table) => table.delete(id));
   }
 
-  /** Forgets every entry, as when the user signs out. */
+  /** Deletes all entries, for example when the user signs out. */
   clear(): Promise<void> {
     return this.#transact("readwrite", (table) => table.clear());
   }
@@ -38,7 +42,8 @@ export class IndexedDbStore implements Store {
     this.#database ??= this.#open();
     const transaction = (await this.#database).transaction(TABLE, mode, { durability: "strict" });
     const request = ask(transaction.objectStore(TABLE));
-    // Otherwise this tab ends the transaction later. If it freezes first, all other tabs wait.
+    // Commit explicitly. If this tab froze before the automatic commit, it would block all other
+    // tabs.
     transaction.commit();
     return new Promise((resolve, reject) => {
       transaction.oncomplete = () => resolve(request.result);
@@ -56,7 +61,7 @@ export class IndexedDbStore implements Store {
       };
       request.onsuccess = () => {
         const database = request.result;
-        // The browser evicts the database, or a tab deletes it. The next call opens it again.
+        // The browser evicted the database or a tab deleted it. The next call reopens it.
         database.onclose = database.onversionchange = () => {
           database.close();
           this.#database = undefined;

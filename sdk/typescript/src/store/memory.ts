@@ -1,7 +1,7 @@
 import type { OutboxEntry } from "../core/outbox.ts";
 import type { Store } from "../store.ts";
 
-/** Keeps the outbox as long as this object lives. A later client may take it over. */
+/** Keeps the outbox for the lifetime of this object. It may be passed on to a later client. */
 export class MemoryStore implements Store {
   readonly #entries = new Map<string, OutboxEntry>();
 

@@ -1,5 +1,5 @@
-// The stories share one mesh, and each has users of its own.
-// Every story fails on an uncaught error or a violation of the CSP in any of its tabs.
+// The tests share one mesh, and each test has its own users. A test fails on an uncaught error or a
+// CSP violation in any of its tabs.
 
 import { type Browser, type BrowserContext, test as base, expect } from "@playwright/test";
 import { Mesh } from "../../support/mesh.ts";
@@ -19,7 +19,7 @@ class Stage {
     return new User(id, this.mesh.region(region).edge);
   }
 
-  /** A blank tab in a browser with a storage of its own. */
+  /** Opens a blank tab in a new browser context with its own storage. */
   async device(): Promise<Tab> {
     const context = await this.browser.newContext({
       viewport: WIDE,
@@ -35,14 +35,14 @@ class Stage {
           throw new Error(`CSP: ${violatedDirective} refused ${blockedURI}`);
       }),
     );
-    // The offer of notifications comes with an ack, and would move the page under a click.
+    // The notification prompt appears after an ack, and would shift the layout during a click.
     await context.addInitScript(
       'Object.defineProperty(Notification, "permission", { value: "denied" })',
     );
     return new Tab(await context.newPage());
   }
 
-  /** Signs the user in on a new device, at a conversation if one is given. */
+  /** Signs the user in on a new device, and opens the conversation if one is given. */
   async signIn(user: User, conversation?: string, { admin = false } = {}): Promise<Tab> {
     const tab = await this.device();
     await tab.page.goto(`${user.edge}/${conversation ? `#/c/${conversation}` : ""}`);

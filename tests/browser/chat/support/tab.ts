@@ -1,4 +1,4 @@
-// One tab of the chat, in the words of the person who uses it.
+// Page object for one tab of the chat.
 
 import { expect, type Page, type WebSocket } from "@playwright/test";
 import { expectAccessible } from "../../support/axe.ts";
@@ -51,7 +51,9 @@ export class Tab {
     return this.page.getByRole("button", { name, exact: true });
   }
 
-  /** Presses buttons in turn. A dialog's come last in the page. */
+  /**
+   * Clicks the named buttons in order. Picks the last match, because dialogs come last in the page.
+   */
   async press(...names: string[]): Promise<void> {
     for (const name of names) await this.button(name).last().click();
   }
@@ -67,7 +69,7 @@ export class Tab {
     await expect(this.composer).toHaveValue("");
   }
 
-  /** Uses the toolbar of a message, and then perhaps its menu. */
+  /** Clicks a button in a message's toolbar, and then optionally a menu item. */
   async act(text: string, button: string, item?: string): Promise<void> {
     await expect(this.message(text)).toHaveAttribute("aria-posinset");
     await this.message(text).click({ position: { x: 2, y: 2 } });
@@ -75,7 +77,7 @@ export class Tab {
     if (item) await this.page.getByRole("menuitem", { name: item }).click();
   }
 
-  /** Waits until the page could start without a network and still show this text. */
+  /** Waits until the page could load offline and still show this text. */
   async cached(text: string): Promise<void> {
     await expect
       .poll(() => this.page.evaluate(() => Boolean(navigator.serviceWorker.controller)))
@@ -83,9 +85,9 @@ export class Tab {
     await expect.poll(() => this.page.evaluate(cachedWindows)).toContain(text);
   }
 
-  /** As `inspect`, in a narrow window, where nothing may scroll sideways. */
+  /** Like `inspect`, but for a narrow window. Also asserts that nothing scrolls horizontally. */
   async fits(view: string): Promise<void> {
-    // A phone has no pointer that rests on a message.
+    // A phone has no pointer that hovers over a message.
     await this.page.mouse.move(0, 0);
     await this.inspect(`narrow ${view}`);
     const overflowing = await this.page
@@ -98,7 +100,10 @@ export class Tab {
     expect(overflowing, view).toEqual([]);
   }
 
-  /** The narrow window is the harder test. The wide one is only for the pictures. */
+  /**
+   * Checks the view in a narrow window, which is the stricter test. The wide window is only used
+   * for screenshots.
+   */
   async inspectWideAndNarrow(view: string): Promise<void> {
     if (process.env.HEARTH_SCREENSHOTS) await this.inspect(view);
     await this.page.setViewportSize(NARROW);
@@ -106,7 +111,10 @@ export class Tab {
     await this.page.setViewportSize(WIDE);
   }
 
-  /** Runs axe, dark and light. With HEARTH_SCREENSHOTS it also leaves pictures in that folder. */
+  /**
+   * Runs axe in dark and light mode. If HEARTH_SCREENSHOTS is set, also saves screenshots to that
+   * directory.
+   */
   async inspect(view: string): Promise<void> {
     await expectAccessible(this.page, view);
     const folder = process.env.HEARTH_SCREENSHOTS;

@@ -1,4 +1,4 @@
-// A user without a browser, who sets the scene and checks what the mesh holds.
+// An API-only user, for setting up test data and checking the state of the mesh.
 
 import { randomUUID } from "node:crypto";
 import { type CreateGroup, Http, type MessageContent } from "@hearth/client";

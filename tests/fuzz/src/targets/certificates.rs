@@ -1,4 +1,4 @@
-//! Whom a certificate names.
+//! Extraction of the node id and serial number from a certificate.
 
 use mesh::fuzzing::{certificate, issued};
 
@@ -12,7 +12,7 @@ fuzz!(seeds(), |input| {
 
 fn seeds() -> [Vec<u8>; 2] {
     ["r1/core/2", "r3/edge/west-1"].map(|name| {
-        let node = name.parse().expect("a node's id");
-        issued(&node).expect("an authority issues certificates")
+        let node = name.parse().expect("a valid node id");
+        issued(&node).expect("the CA issues a certificate")
     })
 }

@@ -1,11 +1,11 @@
-//! What clients send in text frames.
+//! WebSocket text frames sent by clients.
 
 use wire::client::Request;
 use wire::client::request::{RequestBody, RequestError};
 use wire::command::Amendment;
 use wire::{ErrorCode, limits};
 
-use crate::{REFUSAL_BYTES, documented};
+use crate::{ERROR_BYTES_MAX, documented};
 
 fuzz!(documented(), |input| {
     let Ok(text) = str::from_utf8(input) else { return };
@@ -24,14 +24,14 @@ fn keeps_the_limits(request: &Request, text: &str) {
     match &request.body {
         RequestBody::Send { draft, .. }
         | RequestBody::Amend { amendment: Amendment::Edit(draft), .. } => {
-            let body = draft.body.text().expect("clients send texts");
+            let body = draft.body.text().expect("clients send only text bodies");
             assert!(body.len() <= limits::BODY_BYTES);
             assert!(!body.is_empty() || !draft.attachments.is_empty());
             assert!(draft.attachments.len() <= limits::ATTACHMENTS);
             assert!(draft.mentions.len() <= limits::MENTIONS);
             let meta = draft.meta.as_deref().unwrap_or_default();
             assert!(meta.len() <= limits::META_BYTES);
-            assert!(text.contains(meta), "not as its sender wrote it");
+            assert!(text.contains(meta), "`meta` must be preserved verbatim");
         }
         RequestBody::Sync { after } | RequestBody::Resume { after, .. } => {
             assert!(after.len() <= limits::SYNC_CONVERSATIONS)
@@ -51,7 +51,7 @@ fn keeps_the_limits(request: &Request, text: &str) {
 fn is_short(error: &RequestError) {
     use ErrorCode::{BadFrame, BadRequest, TooLarge, UnknownType};
     assert!([BadFrame, BadRequest, TooLarge, UnknownType].contains(&error.code));
-    assert!(error.message.len() <= REFUSAL_BYTES, "{}", error.message);
+    assert!(error.message.len() <= ERROR_BYTES_MAX, "{}", error.message);
     let echoed = [&error.re, &error.conversation_id, &error.client_msg_id];
     let echoed = echoed.into_iter().flatten().map(|text| text.chars().count());
     assert!(echoed.max().unwrap_or_default() <= limits::NAME_BYTES);

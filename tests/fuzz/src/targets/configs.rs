@@ -1,5 +1,5 @@
-//! Config files of nodes: `nodes.toml`, and a section with a field of every form that `core.toml`
-//! and `edge.toml` have.
+//! Node configuration files: `nodes.toml`, and a section with one field of each kind that
+//! `core.toml` and `edge.toml` use.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

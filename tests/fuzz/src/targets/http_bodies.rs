@@ -1,4 +1,4 @@
-//! Bodies of HTTP requests.
+//! HTTP request bodies.
 
 use std::fmt::Debug;
 
@@ -11,7 +11,7 @@ use wire::client::http::{
     StreamTokenRequest,
 };
 
-use crate::REFUSAL_BYTES;
+use crate::ERROR_BYTES_MAX;
 
 const SEEDS: [&str; 7] = [
     r#"{"device_id":"phone"}"#,
@@ -34,12 +34,12 @@ fuzz!(SEEDS, |input| {
     if let Ok(post) = body::<PostMessage>(input)
         && let Some(meta) = post.content.meta
     {
-        let text = str::from_utf8(input).expect("it was read");
-        assert!(text.contains(meta.text()), "not as its sender wrote it");
+        let text = str::from_utf8(input).expect("parsed input is valid UTF-8");
+        assert!(text.contains(meta.text()), "`meta` must be preserved verbatim");
     }
 });
 
-/// What is read is the same when it is printed and read again; a refusal is short.
+/// Checks that an accepted value survives a round trip, and that an error message is short.
 fn survives<T: DeserializeOwned + Serialize + PartialEq + Debug>(input: &[u8]) {
     match body::<T>(input) {
         Ok(read) => {
@@ -49,7 +49,7 @@ fn survives<T: DeserializeOwned + Serialize + PartialEq + Debug>(input: &[u8]) {
         }
         Err((code, words)) => {
             assert_eq!(code, ErrorCode::BadRequest);
-            assert!(words.len() <= REFUSAL_BYTES, "{words}");
+            assert!(words.len() <= ERROR_BYTES_MAX, "{words}");
         }
     }
 }

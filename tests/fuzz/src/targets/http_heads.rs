@@ -1,4 +1,5 @@
-//! Parameters and headers of HTTP requests: the first line is a path, the others are headers.
+//! Query parameters and headers of HTTP requests. The first line of the input is a path, and the
+//! remaining lines are headers.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -7,7 +8,7 @@ use edge::{Proxies, ProxyHeader};
 use http::{HeaderName, HeaderValue, Request, Uri};
 use serde::Deserialize;
 
-use crate::REFUSAL_BYTES;
+use crate::ERROR_BYTES_MAX;
 
 const SEEDS: [&str; 3] = [
     "/v1/inbox?limit=20&cursor=cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6\nauthorization: Bearer a.b.c",
@@ -16,10 +17,10 @@ const SEEDS: [&str; 3] = [
     "/?before=9&after=%31\nx-forwarded-for: 198.51.100.1, [2001:db8::7]:443\nx-forwarded-for: 10.9.9.9",
 ];
 
-/// As the pages of history and of the inbox have them.
+/// The pagination parameters of the history and inbox routes.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-#[expect(dead_code, reason = "only read")]
+#[expect(dead_code, reason = "only deserialized")]
 struct Page {
     limit: Option<u16>,
     before: Option<u64>,
@@ -31,7 +32,7 @@ fuzz!(SEEDS, |input| {
     let mut lines = input.split(|byte| *byte == b'\n');
     let Some(Ok(uri)) = lines.next().map(Uri::try_from) else { return };
     if let Err((_, words)) = parameters::<Page>(&uri) {
-        assert!(words.len() <= REFUSAL_BYTES, "{words}");
+        assert!(words.len() <= ERROR_BYTES_MAX, "{words}");
     }
     let mut request = Request::new(());
     for line in lines {
@@ -45,7 +46,7 @@ fuzz!(SEEDS, |input| {
     assert!([101, 400, 426].contains(&handshake(&request).as_u16()));
     let headers = request.headers();
     assert!(token(headers).is_none_or(|token| !token.contains(',') || token.len() < input.len()));
-    let network = "10.0.0.0/8".parse().expect("a network");
+    let network = "10.0.0.0/8".parse().expect("the literal is a valid network");
     let proxies = Proxies { networks: vec![network], header: ProxyHeader::ForwardedFor };
     let proxy = IpAddr::from(Ipv4Addr::new(10, 0, 0, 1));
     let client = forwarded_for(&proxies, proxy, headers);

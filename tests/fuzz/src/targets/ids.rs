@@ -1,4 +1,4 @@
-//! Ids of conversations, nodes, users and messages. Each has one spelling.
+//! Ids of conversations, nodes, users and messages. Each id has exactly one textual form.
 
 use wire::{ClientMsgId, ConversationId, NodeId, UserId, limits};
 

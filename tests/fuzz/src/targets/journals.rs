@@ -1,14 +1,15 @@
-//! Journals and high-water files of the embedded store, as a damaged disk gives them back.
+//! Journals and high-water files of the embedded store, as read from a damaged disk.
 
-use self::embedded::{Found, batch, high_water, item, read};
+use self::embedded::{ParsedJournal, batch, high_water, item, read};
 
 fuzz!(seeds(), |input| {
     let found = read(input);
     assert!(found.valid_end <= input.len() && found.rows <= input.len());
-    assert_eq!(high_water(input), None, "no fuzzer finds its checksum");
-    // The same as items of a batch with good checksums: behind it, the next commit is found.
+    assert_eq!(high_water(input), None, "a fuzzer cannot guess the checksum");
+    // Use the input as the items of a batch with valid checksums. The commit after that batch must
+    // still be found.
     let (first, next) = (batch(input, 1, 1), batch(b"", 0, 2));
-    let Found { commits, later, .. } = read(&[first, next].concat());
+    let ParsedJournal { commits, later, .. } = read(&[first, next].concat());
     assert_eq!([commits, later].concat().last(), Some(&2));
 });
 
@@ -20,9 +21,9 @@ fn seeds() -> [Vec<u8>; 3] {
     [row, whole, damaged]
 }
 
-/// The readers of the store's own files. Taken as they are: the whole store takes long to build.
+/// The store's file parsers, included by path because the whole store crate is slow to build.
 #[path = "../../../../crates/store/src/embedded"]
-#[allow(dead_code, reason = "a part of another crate")]
+#[allow(dead_code, reason = "included from another crate")]
 mod embedded {
     use std::path::PathBuf;
 
@@ -34,22 +35,22 @@ mod embedded {
     mod highwater;
     mod journal;
 
-    /// What was found in a journal.
-    pub(super) struct Found {
-        /// The numbers of the commits before the first damage.
+    /// The result of parsing a journal.
+    pub(super) struct ParsedJournal {
+        /// Numbers of the commits before the first damaged byte.
         pub(super) commits: Vec<u64>,
-        /// Where they end.
+        /// Offset at which those commits end.
         pub(super) valid_end: usize,
-        /// The numbers of those behind it.
+        /// Numbers of the commits after the damage.
         pub(super) later: Vec<u64>,
-        /// Rows that can still be read behind `valid_end`.
+        /// Number of rows that can be salvaged after `valid_end`.
         pub(super) rows: usize,
     }
 
-    pub(super) fn read(bytes: &[u8]) -> Found {
+    pub(super) fn read(bytes: &[u8]) -> ParsedJournal {
         let journal = journal::parse(PathBuf::new(), bytes);
         let numbers = |commits: &[Commit]| commits.iter().map(|commit| commit.number).collect();
-        Found {
+        ParsedJournal {
             commits: numbers(&journal.commits),
             valid_end: usize::try_from(journal.valid_end).expect("within the file"),
             later: numbers(&journal.later),
@@ -57,12 +58,13 @@ mod embedded {
         }
     }
 
-    /// The last synced commit that a copy of the high-water file names.
+    /// Returns the last synced commit recorded in one copy of the high-water file.
     pub(super) fn high_water(copy: &[u8]) -> Option<u64> {
         highwater::parse(copy).map(|mark| mark.synced)
     }
 
-    /// A batch around items, with all of its checksums, which no fuzzer finds. It ends in a commit.
+    /// Wraps `items` in a batch that ends with a commit. Computes the checksums, which a fuzzer
+    /// cannot guess.
     pub(super) fn batch(items: &[u8], count: u32, number: u64) -> Vec<u8> {
         let commit = Commit { number, synced_before: number - 1 }.to_bytes();
         let items = [items, &item(KEY, &commit)].concat();
@@ -71,7 +73,7 @@ mod embedded {
         [head, items, end].concat()
     }
 
-    /// An item as it stands in a journal.
+    /// Encodes an item in the journal format.
     pub(super) fn item(key: &[u8], value: &[u8]) -> Vec<u8> {
         let key_length = u16::try_from(key.len()).expect("a short key").to_le_bytes();
         let length = u32::try_from(value.len()).expect("a short value").to_le_bytes();

@@ -10,6 +10,6 @@ const SEEDS: [&str; 2] = [
 fuzz!(SEEDS, |input| {
     let Ok(text) = str::from_utf8(input) else { return };
     if Jwks::parse(text).is_ok() {
-        assert!(!text.contains("\"d\":\""), "a private key is refused");
+        assert!(!text.contains("\"d\":\""), "a private key must be rejected");
     }
 });

@@ -1,4 +1,4 @@
-//! Frames of a shard's log, and the rows that follow from them.
+//! Frames of a shard log, and the rows projected from them.
 
 use bytes::Bytes;
 use conversation::log::LogFrame;
@@ -16,7 +16,7 @@ fuzz!(seeds(), |input| {
     }
 });
 
-/// A frame with two changes, and for every other change a frame that holds it.
+/// Returns a frame with two changes, and one frame for each other kind of change.
 fn seeds() -> Vec<Vec<u8>> {
     let frames = golden(include_str!("../../../../crates/conversation/tests/golden/log_frame.hex"));
     let changes = golden(include_str!("../../../../crates/wire/tests/golden/change.hex"));

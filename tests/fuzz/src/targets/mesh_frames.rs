@@ -1,4 +1,4 @@
-//! Frames between nodes, both ways: of a shard's stream, of the control stream, and of a call.
+//! Frames between nodes, in both directions: on shard streams, on the control stream and in calls.
 
 use wire::stream::{CallFrame, FromOwner, NodeReply, NodeRequest, ToOwner, ToReplica};
 

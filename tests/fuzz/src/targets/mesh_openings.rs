@@ -1,4 +1,4 @@
-//! How links and streams between nodes begin: headers and notices.
+//! Stream headers and notices, with which links and streams between nodes begin.
 
 use wire::stream::{Notice, REPORTED_LINKS_MAX, StreamHeader};
 

@@ -1,4 +1,5 @@
-//! Streams between nodes: frames of a given length, in parts as the network delivers them.
+//! Length-prefixed frames on streams between nodes, split into arbitrary chunks as the network
+//! delivers them.
 
 use mesh::fuzzing::frames;
 
@@ -10,7 +11,7 @@ fuzz!(seeds(), |input| {
     let arrived: Vec<&[u8]> = parts(input).collect();
     let (found, readable) = frames(arrived.iter().copied(), LIMIT);
     assert!(found.iter().all(|frame| frame.len() <= LIMIT));
-    // However the stream is cut, the frames are the same.
+    // The frames must not depend on how the stream is split.
     assert_eq!(frames([&arrived.concat()[..]], LIMIT), (found, readable));
 });
 

@@ -1,4 +1,4 @@
-//! The header that a proxy puts before a connection (PROXY protocol, version 2).
+//! The PROXY protocol version 2 header, which a proxy sends at the start of a connection.
 
 use edge::fuzzing::proxy_header;
 
@@ -11,7 +11,7 @@ const SEEDS: [&[u8]; 3] = [
 
 fuzz!(SEEDS, |input| {
     let Some((client, length)) = proxy_header(input) else { return };
-    // Nothing beyond it is taken, and nothing beyond it counts.
+    // Bytes after the header are not consumed and do not affect the result.
     assert!((16..=input.len()).contains(&length));
     assert_eq!(proxy_header(&input[..length]), Some((client, length)));
     assert_eq!(proxy_header(&input[..length - 1]), None);

@@ -1,4 +1,4 @@
-//! Rows of the store: projections of every kind, and leases.
+//! Rows in the store: all kinds of projections, and leases.
 
 use std::fmt::Debug;
 
@@ -22,7 +22,7 @@ fuzz!(golden(include_str!("../../../../crates/conversation/tests/golden/rows.hex
     survives::<RoleRow>(input);
     survives::<HomeRow>(input);
     if let Some(change) = MessageRow::read(input) {
-        assert_eq!(change.bytes(), input, "it is passed on as it came");
+        assert_eq!(change.bytes(), input, "the bytes must be forwarded unchanged");
     }
     ChangeRow::read(input);
     DedupeRow::read(input);
@@ -31,7 +31,7 @@ fuzz!(golden(include_str!("../../../../crates/conversation/tests/golden/rows.hex
         assert_eq!(postcard::from_bytes(&bytes), Ok(lease));
     }
     let _ = postcard::from_bytes::<CoreLease>(input);
-    // Over CQL the forks of a lease stand in a column of their own.
+    // The CQL store keeps a lease's forks in a separate column.
     let _ = postcard::from_bytes::<Vec<Fork>>(input);
     if let Some(lease) = store::untimed(input) {
         let bytes = postcard::to_stdvec(&lease).expect("plain data in memory always serializes");
@@ -45,14 +45,15 @@ fn survives<T: Projection<Read = T> + PartialEq + Debug>(value: &[u8]) {
     }
 }
 
-/// The reader of old leases. Taken as it is: the whole store takes long to build.
+/// The parser for the old lease format, included by path because the whole store crate is slow to
+/// build.
 #[path = "../../../../crates/store/src/quorum"]
 mod store {
     use conversation::shard::Lease;
 
     mod untimed;
 
-    /// A lease from before there were timed ones.
+    /// Parses a lease in the format that predates timed leases.
     pub(super) fn untimed(bytes: &[u8]) -> Option<Lease> {
         untimed::read(bytes)
     }

@@ -1,14 +1,15 @@
 //! Scenario files of the simulator.
 
-// The simulator's files need it.
+// Imported by the simulator's source files.
 use toml as _;
 use topology::World;
 
 pub(crate) use self::simulator::{fault, scenario};
 
-/// Its pure part. Nobody may link the simulator itself: it replaces functions of libc.
+/// The simulator's pure modules, included by path. The simulator itself must not be linked, because
+/// it overrides libc functions.
 #[path = "../../../../topology/sim/src"]
-#[allow(dead_code, unreachable_pub, reason = "a part of another crate")]
+#[allow(dead_code, unreachable_pub, reason = "included from another crate")]
 mod simulator {
     pub mod fault;
     pub mod scenario;

@@ -1,4 +1,4 @@
-//! What servers send: the SDK reads it, whoever the server is.
+//! Frames sent by a server, which the SDK must parse safely even if the server is hostile.
 
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
@@ -12,7 +12,10 @@ fuzz!(documented(), |input| {
     let Envelope { id, kind, conversation_id, client_msg_id, re, payload: () } = envelope.clone();
     let payload = payload(&event);
     let printed = Envelope { id, kind, conversation_id, client_msg_id, re, payload }.to_json();
-    assert_eq!(event::parse(&printed).expect("it was read before"), (envelope, event));
+    assert_eq!(
+        event::parse(&printed).expect("a serialized event can be parsed again"),
+        (envelope, event)
+    );
 });
 
 fn payload(event: &Event) -> Box<RawValue> {

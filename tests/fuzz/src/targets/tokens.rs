@@ -1,4 +1,4 @@
-//! Tokens as strangers show them, and the claims of those that are well signed.
+//! Tokens presented by unauthenticated clients, and the claims of correctly signed tokens.
 
 use std::sync::LazyLock;
 
@@ -14,7 +14,7 @@ static VERIFIER: LazyLock<Verifier> = LazyLock::new(|| {
         dev: Some(issuer().public_key()),
         stream: StreamKey::from_seed([2; 32]),
     };
-    Verifier::new(options).expect("no provider stands twice")
+    Verifier::new(options).expect("the providers are distinct")
 });
 
 fuzz!(seeds(), |input| {
@@ -50,8 +50,9 @@ fn issuer() -> DevIssuer {
 fn seeds() -> Vec<String> {
     let user = UserId::new("ann").expect("a user");
     let identity = issuer().issue(&tenant(), &user, None, 3_600, NOW_MS);
-    let claims = VERIFIER.verify_any(&identity, NOW_MS).expect("a good token");
-    let stream = VERIFIER.issue_stream(&claims, None, 60, NOW_MS).expect("a good token").token;
+    let claims = VERIFIER.verify_any(&identity, NOW_MS).expect("the token is valid");
+    let stream =
+        VERIFIER.issue_stream(&claims, None, 60, NOW_MS).expect("the token is valid").token;
     let payloads = [&identity, &stream].map(|token| {
         let payload = token.split('.').nth(1).expect("a payload");
         let payload = data_encoding::BASE64URL_NOPAD.decode(payload.as_bytes()).expect("base64");

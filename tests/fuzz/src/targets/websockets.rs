@@ -1,4 +1,4 @@
-//! What clients send after the upgrade: WebSocket frames, whole or in fragments.
+//! WebSocket frames that clients send after the upgrade, including fragmented messages.
 
 use edge::fuzzing::websocket;
 use wire::limits;
@@ -25,7 +25,7 @@ fn seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// A frame with a mask of zeros, which leaves the payload as it is.
+/// Builds a frame with an all-zero mask, which leaves the payload unchanged.
 fn frame(head: u8, payload: &[u8]) -> Vec<u8> {
     let mut frame = vec![head];
     match u8::try_from(payload.len()) {

@@ -7,7 +7,7 @@ use wire::UserId;
 fuzz!(SHIPPED.map(|(_, text)| text), |input| {
     let Ok(text) = str::from_utf8(input) else { return };
     match World::parse(text) {
-        Ok(world) => is_whole(&world),
+        Ok(world) => check_invariants(&world),
         Err(mistakes) => {
             let lines = 1..=text.split('\n').count();
             assert!(!mistakes.0.is_empty());
@@ -16,8 +16,8 @@ fuzz!(SHIPPED.map(|(_, text)| text), |input| {
     }
 });
 
-/// Whoever holds a world may trust it.
-fn is_whole(world: &World) {
+/// Checks the invariants that users of a parsed world rely on.
+fn check_invariants(world: &World) {
     let user = UserId::new("ann").expect("a user");
     for tenant in &world.tenants {
         let stream = world.user_stream_id(&tenant.id, &user).expect("a tenant has a zone");

@@ -1,4 +1,4 @@
-// A strict FCM v1 server with its OAuth endpoint. It refuses every field that it does not know.
+// A strict FCM v1 server with its OAuth endpoint. It rejects unknown fields.
 const assert = require("node:assert/strict");
 const crypto = require("node:crypto");
 const fs = require("node:fs");
@@ -48,7 +48,7 @@ exports.grant = (headers, body, origin) => {
   assert.equal(form.get("grant_type"), "urn:ietf:params:oauth:grant-type:jwt-bearer");
   const claims = verify(form.get("assertion"), "RS256", publicKey, 3600);
   assert.equal(claims.iss, EMAIL);
-  // Google's library names Google, whatever the account says.
+  // Google's library always names Google here, regardless of the service account.
   assert([`${origin}/token`, "https://oauth2.googleapis.com/token"].includes(claims.aud));
   assert.match(claims.scope, /googleapis\.com\/auth\/(firebase\.messaging|cloud-platform)( |$)/);
   const token = crypto.randomUUID();

@@ -6,7 +6,7 @@ exports.PAGE = `<!doctype html><script type="module">
   await navigator.serviceWorker.register("/worker.js");
   const { pushManager } = await navigator.serviceWorker.ready;
   const options = { userVisibleOnly: true, applicationServerKey: location.hash.slice(1) };
-  // Firefox never answers a call that comes before its push service has started.
+  // Firefox never responds to a call made before its push service has started.
   const second = () => new Promise((resolve) => setTimeout(resolve, 1000));
   while ((await Promise.race([pushManager.getSubscription(), second()])) === undefined);
   const body = JSON.stringify(await pushManager.subscribe(options));

@@ -1,5 +1,5 @@
-// The far end of Hearth's pushes. It writes its keys into the current folder, prints its addresses,
-// then a line of JSON for each push. It ends with its standard input.
+// Mock push providers. This script writes its keys into the current folder, prints its addresses,
+// then a line of JSON for each push. It exits when its standard input closes.
 const { execFileSync } = require("node:child_process");
 const { once } = require("node:events");
 const fs = require("node:fs");
@@ -36,7 +36,7 @@ function route({ url, headers, httpVersion }, body, origin, reply) {
   if (first === "token") return reply(200, fcm.grant(headers, body, origin));
   if (first === "page") return reply(200, firefox.PAGE, { "content-type": "text/html" });
   if (first === "worker.js") return reply(200, firefox.WORKER, { "content-type": "text/javascript" });
-  // For the benchmark: it counts, and checks nothing.
+  // For the benchmark: counts pushes without validating them.
   if (first === "sink") return reply(200, name ? ++sunk : sunk);
   if (first === "report") print({ to: name, payload: JSON.parse(body) });
   else if (first === "answer") answers.set(name, JSON.parse(body));

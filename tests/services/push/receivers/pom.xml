@@ -1,4 +1,4 @@
-<!-- Brings the jars of pushy, whose mock APNs server Apns.java runs. Nothing is built. -->
+<!-- Downloads the jars of pushy, whose mock APNs server Apns.java runs. Nothing is built. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>hearth.tests</groupId>

@@ -1,4 +1,4 @@
-// A push service (RFC 8030, RFC 8292). It passes pushes on to Firefox, and opens all others itself.
+// A push service (RFC 8030, RFC 8292). It forwards Firefox's pushes and decrypts all others itself.
 const assert = require("node:assert/strict");
 const crypto = require("node:crypto");
 const ece = require("http_ece");

@@ -1,5 +1,5 @@
-//! Scenes of related faults. Single faults seldom coincide; a scene makes them coincide, and tests
-//! one step of a takeover.
+//! Scenes: sequences of related faults. Independent faults rarely coincide, so each scene times its
+//! faults to test one step of a takeover.
 
 use std::ops::RangeInclusive;
 
@@ -7,33 +7,33 @@ use rand::Rng as _;
 use topology::Region;
 use wire::{NodeId, NodeRole, RegionId};
 
-use super::{BEGIN_MS, Draws, LAST_MS};
-use crate::fault::{Fault, Planned, Ways, What};
+use super::{BEGIN_MS, FAULT_MIN_MS, ScenarioRng};
+use crate::fault::{CutDirection, CutTraffic, Fault, Planned};
 
-/// Absence of an owner: from shortly before to long after the others detect it.
+/// Duration of an owner's outage, from just below the failure detection time to far above it.
 const GONE_MS: RangeInclusive<u64> = 900..=5_000;
 
 #[derive(Clone, Copy)]
 enum Scene {
-    /// An owner pauses until about the moment of the takeover, while some of its writes are still
-    /// in flight.
+    /// An owner pauses with writes in flight and resumes at about the time of the takeover.
     Zombie,
-    /// Rows stand on few replicas when the owner dies, and the next owner dies soon after.
+    /// The tail of the log is on too few replicas when the owner crashes, and the next owner
+    /// crashes soon after.
     TornTail,
-    /// An owner dies, and its possible successors do not hear each other.
+    /// An owner crashes while its possible successors are partitioned from each other.
     Rivals,
-    /// The other regions lose contact with a region that keeps running and reaches the store.
+    /// A region is partitioned from the others but keeps running and can reach the store.
     Isolated,
 }
 
 const SCENES: [Scene; 4] = [Scene::Zombie, Scene::TornTail, Scene::Rivals, Scene::Isolated];
 
-impl Draws<'_> {
-    /// One scene, over by `calm_ms`.
+impl ScenarioRng<'_> {
+    /// Draws the faults of one scene, all of which end by `calm_ms`.
     pub(super) fn scene(&mut self, calm_ms: u64) -> Vec<Planned> {
         let scene = SCENES[self.index(SCENES.len())];
         let at_ms = self.inner.random_range(BEGIN_MS + 500..=calm_ms - 4_000);
-        let mut staged = Staged { calm_ms, faults: Vec::new() };
+        let mut staged = SceneBuilder { calm_ms, faults: Vec::new() };
         match scene {
             Scene::Zombie => self.zombie(at_ms, &mut staged),
             Scene::TornTail => self.torn_tail(at_ms, &mut staged),
@@ -43,7 +43,7 @@ impl Draws<'_> {
         staged.faults
     }
 
-    fn zombie(&mut self, at_ms: u64, staged: &mut Staged) {
+    fn zombie(&mut self, at_ms: u64, staged: &mut SceneBuilder) {
         let late = Fault::LateWrites {
             region: self.region(),
             share: self.hundredths(20..=80),
@@ -63,7 +63,7 @@ impl Draws<'_> {
         }
     }
 
-    fn torn_tail(&mut self, at_ms: u64, staged: &mut Staged) {
+    fn torn_tail(&mut self, at_ms: u64, staged: &mut SceneBuilder) {
         for region in self.two_regions() {
             let share = self.hundredths(30..=70);
             staged.add(
@@ -85,7 +85,7 @@ impl Draws<'_> {
         staged.add(at_ms + soon_ms, self.inner.random_range(GONE_MS), second);
     }
 
-    fn rivals(&mut self, at_ms: u64, staged: &mut Staged) {
+    fn rivals(&mut self, at_ms: u64, staged: &mut SceneBuilder) {
         let lost = self.region();
         let gone_ms = self.inner.random_range(1_500..=6_000);
         for node in cores(self.world.region(lost)) {
@@ -95,7 +95,8 @@ impl Draws<'_> {
             self.world.regions.iter().map(|region| region.id).filter(|id| *id != lost).collect();
         for (n, a) in others.iter().enumerate() {
             for b in &others[n + 1..] {
-                let cut = Fault::Cut { a: *a, b: *b, ways: Ways::Both, what: What::Mesh };
+                let cut =
+                    Fault::Cut { a: *a, b: *b, ways: CutDirection::Both, what: CutTraffic::Mesh };
                 staged.add(at_ms.saturating_sub(300), gone_ms + 1_000, cut);
             }
         }
@@ -109,11 +110,16 @@ impl Draws<'_> {
         }
     }
 
-    fn isolated(&mut self, at_ms: u64, staged: &mut Staged) {
+    fn isolated(&mut self, at_ms: u64, staged: &mut SceneBuilder) {
         let alone = self.region();
         let for_ms = self.inner.random_range(2_500..=8_000);
         for region in self.world.regions.iter().filter(|region| region.id != alone) {
-            let cut = Fault::Cut { a: alone, b: region.id, ways: Ways::Both, what: What::Mesh };
+            let cut = Fault::Cut {
+                a: alone,
+                b: region.id,
+                ways: CutDirection::Both,
+                what: CutTraffic::Mesh,
+            };
             staged.add(at_ms, for_ms, cut);
         }
         if self.inner.random_bool(0.5) {
@@ -138,16 +144,16 @@ fn cores(region: Option<&Region>) -> Vec<NodeId> {
     nodes.filter(|node| node.role == NodeRole::Core).collect()
 }
 
-struct Staged {
+struct SceneBuilder {
     calm_ms: u64,
     faults: Vec<Planned>,
 }
 
-impl Staged {
-    /// Cut short where the quiet time begins; left out where nothing of it would remain.
+impl SceneBuilder {
+    /// Adds a fault, truncated at the start of the quiet period. Skips it if too little remains.
     fn add(&mut self, at_ms: u64, for_ms: u64, fault: Fault) {
         let for_ms = for_ms.min(self.calm_ms.saturating_sub(at_ms));
-        if for_ms >= LAST_MS {
+        if for_ms >= FAULT_MIN_MS {
             self.faults.push(Planned { at_ms, for_ms: Some(for_ms), fault });
         }
     }

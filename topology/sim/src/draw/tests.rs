@@ -3,11 +3,11 @@ use std::mem::discriminant;
 
 use super::*;
 
-/// Enough for the rarest kind.
+/// Enough seeds to draw the rarest kind of fault.
 const SEEDS: u64 = 500;
 
 #[test]
-fn the_same_seed_draws_the_same() {
+fn the_same_seed_generates_the_same_scenario() {
     for seed in [0, 7, u64::MAX] {
         assert_eq!(format!("{:?}", of_seed(seed)), format!("{:?}", of_seed(seed)));
     }
@@ -15,7 +15,7 @@ fn the_same_seed_draws_the_same() {
 }
 
 #[test]
-fn both_worlds_are_drawn_the_small_one_mostly() {
+fn both_worlds_are_drawn_and_the_small_one_is_more_common() {
     let small = (0..SEEDS).filter(|seed| world_of(*seed).name == "explore").count();
     assert!((350..450).contains(&small), "{small}");
     let names: BTreeSet<String> = (0..SEEDS).map(|seed| world_of(seed).name.clone()).collect();
@@ -23,7 +23,7 @@ fn both_worlds_are_drawn_the_small_one_mostly() {
 }
 
 #[test]
-fn the_small_world_is_small_and_holds_every_promise() {
+fn the_small_world_is_minimal_and_covers_every_guarantee() {
     let world = World::parse(EXPLORE).unwrap();
     let cores: Vec<u16> = world.regions.iter().map(|region| region.cores).collect();
     assert_eq!(cores, [1, 2, 1]);
@@ -48,7 +48,11 @@ fn every_kind_of_fault_is_drawn() {
             kinds.push(discriminant(fault));
         }
     }
-    assert_eq!(kinds.len(), KINDS.len() + 3, "these, failovers, and who is shut out or lies");
+    assert_eq!(
+        kinds.len(),
+        KINDS.len() + 3,
+        "the weighted kinds, plus failover, shut-out and liar"
+    );
     let restarts =
         drawn.iter().filter(|fault| matches!(fault, Fault::RollingRestart { .. })).count();
     assert!(restarts * 20 < drawn.len(), "{restarts} of {}", drawn.len());
@@ -65,7 +69,7 @@ fn every_drawn_scenario_is_within_bounds() {
         load_is_within_bounds(&scenario.load, seed);
         for planned in &scenario.faults {
             let end_ms = planned.at_ms + planned.for_ms.expect("drawn faults end");
-            assert!(planned.for_ms >= Some(LAST_MS), "seed {seed}: {planned:?}");
+            assert!(planned.for_ms >= Some(FAULT_MIN_MS), "seed {seed}: {planned:?}");
             assert!(end_ms <= scenario.load_ms - scenario.quiet_ms, "seed {seed}: {planned:?}");
             fault_is_within_bounds(&planned.fault, &scenario.world, seed);
         }
@@ -73,7 +77,7 @@ fn every_drawn_scenario_is_within_bounds() {
 }
 
 #[test]
-fn two_seeds_of_five_are_given_a_scene_and_the_others_are_as_before() {
+fn two_seeds_in_five_get_a_scene_and_the_others_are_unchanged() {
     let scene = |seed: u64| {
         let is_drawn_apart = |fault: &Fault| {
             matches!(fault, Fault::FailOver { .. } | Fault::ShutOut { .. } | Fault::Liar { .. })
@@ -92,35 +96,35 @@ fn two_seeds_of_five_are_given_a_scene_and_the_others_are_as_before() {
 }
 
 #[test]
-fn in_one_seed_of_three_conversations_move() {
+fn one_seed_in_three_moves_multi_region_conversations() {
     let moving = (0..SEEDS).filter(|seed| of_seed(*seed).load.moves_per_s > 0.0).count();
     assert!((120..220).contains(&moving), "{moving} of {SEEDS}");
     assert!((0..SEEDS).all(|seed| plain(seed).load.moves_per_s == 0.0));
 }
 
 #[test]
-fn in_every_other_seed_messages_are_amended() {
+fn one_seed_in_two_amends_messages() {
     let amended = (0..SEEDS).filter(|seed| of_seed(*seed).load.amendments_per_s > 0.0).count();
     assert!((200..300).contains(&amended), "{amended} of {SEEDS}");
     assert!((0..SEEDS).all(|seed| plain(seed).load.amendments_per_s == 0.0));
 }
 
 #[test]
-fn in_one_seed_of_four_those_of_class_region_move() {
+fn one_seed_in_four_moves_single_region_conversations() {
     let moving = (0..SEEDS).filter(|seed| of_seed(*seed).load.region_moves_per_s > 0.0).count();
     assert!((90..160).contains(&moving), "{moving} of {SEEDS}");
     assert!((0..SEEDS).all(|seed| plain(seed).load.region_moves_per_s == 0.0));
 }
 
 #[test]
-fn in_one_seed_of_five_a_region_is_failed_over() {
+fn one_seed_in_five_fails_over_a_region() {
     let is_over = |planned: &Planned| matches!(planned.fault, Fault::FailOver { .. });
     let failed_over = (0..SEEDS).filter(|seed| of_seed(*seed).faults.iter().any(is_over)).count();
     assert!((70..130).contains(&failed_over), "{failed_over} of {SEEDS}");
 }
 
 #[test]
-fn in_one_seed_of_three_logs_are_trimmed() {
+fn one_seed_in_three_trims_logs() {
     let longest = Duration::from_millis(*LOG_KEPT_MS.end());
     let is_trimmed = |seed| of_seed(seed).world.zones.iter().all(|zone| zone.log_kept <= longest);
     let trimmed = (0..SEEDS).filter(|seed| is_trimmed(*seed)).count();
@@ -132,7 +136,7 @@ fn two_regions_of_a_zone_are_rarely_lost_together() {
     let mut together = 0;
     for seed in 0..SEEDS {
         let scenario = of_seed(seed);
-        let rng = Draws { inner: SmallRng::seed_from_u64(0), world: &scenario.world };
+        let rng = ScenarioRng { inner: SmallRng::seed_from_u64(0), world: &scenario.world };
         let faults = &scenario.faults;
         together += usize::from(
             (0..faults.len())
@@ -143,7 +147,7 @@ fn two_regions_of_a_zone_are_rarely_lost_together() {
 }
 
 #[test]
-fn a_world_of_one_region_is_drawn_in_as_well() {
+fn scenarios_can_be_drawn_for_a_world_with_one_region() {
     let world = Arc::new(World::shipped("one-region").unwrap());
     for seed in 0..SEEDS {
         for planned in draw(&world, seed).faults {

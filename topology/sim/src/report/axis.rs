@@ -1,32 +1,32 @@
-//! Scales: time from left to right, shared by everything drawn over it, and values from bottom to
-//! top.
+//! Chart axes: a horizontal time axis that all plots share, and a vertical value axis.
 
 use crate::outcome::Outcome;
 
-/// Left end of time in the drawing; names and figures stand before it.
+/// The x coordinate at which the time axis starts. Labels are drawn to the left of it.
 pub(super) const LEFT: f64 = 150.0;
-/// Right end of time in the drawing.
+/// The x coordinate at which the time axis ends.
 pub(super) const RIGHT: f64 = 1_080.0;
 /// Width of the drawing.
 pub(super) const WIDTH: f64 = 1_100.0;
 
-/// Steps that people count in, milliseconds.
+/// Candidate tick intervals in milliseconds.
 const STEPS_MS: [u64; 20] = [
     100, 200, 500, 1_000, 2_000, 5_000, 10_000, 15_000, 30_000, 60_000, 120_000, 300_000, 600_000,
     900_000, 1_800_000, 3_600_000, 7_200_000, 14_400_000, 43_200_000, 86_400_000,
 ];
 const TIME_TICKS_MAX: u64 = 14;
-/// From here on, a linear scale would press the low values onto the ground.
+/// Ratio of the largest to the smallest value at which a log scale is used, because a linear scale
+/// would flatten the small values.
 const LOG_FROM_RATIO: f64 = 30.0;
 
-/// Time from left to right.
+/// The horizontal time axis.
 pub(super) struct TimeAxis {
     pub(super) end_ms: u64,
 }
 
 impl TimeAxis {
-    /// Long enough for every second and every fault. Faults may be planned to outlast the run, and
-    /// are cut off there.
+    /// Creates an axis that covers the whole load and every fault. Faults that outlast the run are
+    /// truncated.
     pub(super) fn over(outcome: &Outcome) -> Self {
         let seconds = outcome.seconds.last().map_or(0, |second| second.at_ms.saturating_add(1_000));
         let faults =
@@ -35,13 +35,13 @@ impl TimeAxis {
         Self { end_ms: if end_ms == 0 { 1_000 } else { end_ms } }
     }
 
-    /// The x of a moment.
+    /// Returns the x coordinate of a time.
     pub(super) fn x(&self, ms: u64) -> f64 {
         let share = ms.min(self.end_ms) as f64 / self.end_ms as f64;
         LEFT + share * (RIGHT - LEFT)
     }
 
-    /// Round moments.
+    /// Returns the times of the ticks.
     pub(super) fn ticks(&self) -> Vec<u64> {
         let fits = |step: &&u64| self.end_ms / **step <= TIME_TICKS_MAX;
         let step =
@@ -50,7 +50,7 @@ impl TimeAxis {
     }
 }
 
-/// Values from bottom to top.
+/// A vertical value axis.
 pub(super) struct ValueAxis {
     low: f64,
     high: f64,
@@ -60,7 +60,7 @@ pub(super) struct ValueAxis {
 }
 
 impl ValueAxis {
-    /// From zero to a round number above the largest.
+    /// Creates a linear axis from zero to a round number that covers the largest value.
     pub(super) fn linear(values: impl Iterator<Item = f64>, top: f64, bottom: f64) -> Self {
         let largest = values.filter(|value| value.is_finite()).fold(0.0, f64::max);
         let step = nice_step(largest / 3.0);
@@ -68,8 +68,8 @@ impl ValueAxis {
         Self { low: 0.0, high, is_log: false, top, bottom }
     }
 
-    /// By powers of ten when the values are far apart, else linear. Zeros do not count: no wait is
-    /// that short.
+    /// Creates a logarithmic axis if the values span a wide range, and a linear one otherwise.
+    /// Zeros are ignored, because no real latency is zero.
     pub(super) fn log_if_wide(values: impl Iterator<Item = f64>, top: f64, bottom: f64) -> Self {
         let values: Vec<f64> = values.filter(|value| value.is_finite() && *value > 0.0).collect();
         let least = values.iter().copied().fold(f64::INFINITY, f64::min);
@@ -82,7 +82,7 @@ impl ValueAxis {
         Self { low, high, is_log: true, top, bottom }
     }
 
-    /// The y of a value.
+    /// Returns the y coordinate of a value.
     pub(super) fn y(&self, value: f64) -> f64 {
         let share = if self.is_log {
             (value.max(self.low) / self.low).log10() / (self.high / self.low).log10()
@@ -93,11 +93,11 @@ impl ValueAxis {
         self.bottom - share * (self.bottom - self.top)
     }
 
-    /// Round values, the smallest first.
+    /// Returns the values of the ticks in ascending order.
     pub(super) fn ticks(&self) -> Vec<f64> {
         if self.is_log {
             let decades = (self.high / self.low).log10().round() as i32;
-            // At most five or so, however wide it is.
+            // Limit the axis to about five ticks, regardless of its range.
             let stride = usize::try_from(decades / 5 + 1).unwrap_or(1);
             return (0..=decades)
                 .step_by(stride)
@@ -113,8 +113,8 @@ impl ValueAxis {
     }
 }
 
-/// The smallest of 1, 2, 5 times a power of ten that is not below the value; at least 1, as all
-/// that is drawn is counted in whole messages or milliseconds.
+/// Rounds `value` up to 1, 2 or 5 times a power of ten. The result is at least 1, because all plots
+/// show whole messages or milliseconds.
 fn nice_step(value: f64) -> f64 {
     if !value.is_finite() || value <= 1.0 {
         return 1.0;

@@ -1,19 +1,19 @@
-//! The run over time: faults and recovery as bars and, below them on the same axis, what clients
-//! felt.
+//! The time chart: faults and recovery as bars, with plots of throughput, latency and backlog below
+//! them on the same axis.
 
 use super::axis::{LEFT, RIGHT, TimeAxis, ValueAxis, WIDTH};
-use super::text::{Escaped, counted, grouped, moment, place, shortened, span, span_f64};
+use super::text::{Escaped, coord, counted, grouped, moment, shortened, span, span_f64};
 use super::{faults, labels, lanes};
 use crate::outcome::{Outcome, Second};
 
 const PLOT_HEIGHT: f64 = 104.0;
-/// Between plots, for their headings.
+/// Vertical space between plots, for their headings.
 const PLOT_GAP: f64 = 42.0;
-/// About one point for each unit of the drawing's width; a longer run is drawn in steps of several
-/// seconds.
+/// Maximum number of points per plot, about one per unit of width. In a longer run, each point
+/// covers several seconds.
 const POINTS_MAX: usize = 900;
 
-/// The values of one step of time.
+/// The values of one time interval.
 struct Point {
     from_ms: u64,
     to_ms: u64,
@@ -24,19 +24,17 @@ struct Point {
     waiting: f64,
 }
 
-/// The drawing, with what it leaves out.
+/// Renders the chart, notes on omitted data, and the table of faults.
 pub(super) fn section(outcome: &Outcome) -> String {
     let axis = TimeAxis::over(outcome);
     let mut notes = String::new();
     if outcome.seconds.is_empty() {
-        notes.push_str(
-            "<p class=\"quiet\">No second of load was recorded, so there is nothing to plot.</p>",
-        );
+        notes.push_str("<p class=\"quiet\">No load was recorded, so there is nothing to plot.</p>");
     }
     let left_out = lanes::faults_left_out(outcome);
     if left_out > 0 {
-        let rest = counted(left_out as u64, "further fault");
-        notes.push_str(&format!("<p class=\"quiet\">{rest} not drawn; the table has them.</p>"));
+        let rest = counted(left_out as u64, "more fault");
+        notes.push_str(&format!("<p class=\"quiet\">{rest} not drawn; see the table.</p>"));
     }
     format!(
         "<figure class=\"wide\">{}</figure>{notes}{}",
@@ -57,13 +55,14 @@ fn drawing(outcome: &Outcome, axis: &TimeAxis) -> String {
             body.push_str(&plot(&points, axis, top, bottom));
         }
     }
-    let height = place(bottom + 40.0);
+    let height = coord(bottom + 40.0);
     format!(
-        "<svg class=\"time\" viewBox=\"0 0 {} {height}\" role=\"img\" aria-labelledby=\"time-title time-desc\" \
-         data-left=\"{LEFT}\" data-right=\"{RIGHT}\" data-end=\"{}\">\
-         <title id=\"time-title\">Faults and what clients felt, over time</title>\
-         <desc id=\"time-desc\">{}</desc>{}{}{body}{bars}{}{}</svg>",
-        place(WIDTH),
+        "<svg class=\"time\" viewBox=\"0 0 {} {height}\" role=\"img\" \
+         aria-labelledby=\"time-title time-desc\" data-left=\"{LEFT}\" \
+         data-right=\"{RIGHT}\" data-end=\"{}\"><title id=\"time-title\">Faults and their \
+         impact on clients over time</title><desc \
+         id=\"time-desc\">{}</desc>{}{}{body}{bars}{}{}</svg>",
+        coord(WIDTH),
         axis.end_ms,
         Escaped(&described(outcome)),
         shades(outcome, axis, bars_end + 8.0, bottom),
@@ -76,13 +75,13 @@ fn drawing(outcome: &Outcome, axis: &TimeAxis) -> String {
 fn described(outcome: &Outcome) -> String {
     let waiting = outcome.seconds.iter().max_by_key(|second| second.waiting);
     let most = waiting.map_or_else(String::new, |second| {
-        format!(" Most waiting: {} at {}.", grouped(second.waiting), moment(second.at_ms))
+        format!(" Peak backlog: {} at {}.", grouped(second.waiting), moment(second.at_ms))
     });
     let faults = counted(outcome.faults.len() as u64, "fault");
-    format!("{faults}; acknowledgements, waits and waiting messages second by second.{most}")
+    format!("{faults}; acks, latency and backlog for each second.{most}")
 }
 
-/// Shows in the plots when a fault lasted anywhere.
+/// Shades the periods in which any fault was active.
 fn shades(outcome: &Outcome, axis: &TimeAxis, top: f64, bottom: f64) -> String {
     let mut spans: Vec<(f64, f64)> =
         outcome.faults.iter().map(|fault| (axis.x(fault.from_ms), axis.x(fault.to_ms))).collect();
@@ -95,10 +94,10 @@ fn shades(outcome: &Outcome, axis: &TimeAxis, top: f64, bottom: f64) -> String {
         }
     }
     let rect = |(from, to): (f64, f64)| {
-        let (x, y, width) = (place(from), place(top), place((to - from).max(0.0)));
+        let (x, y, width) = (coord(from), coord(top), coord((to - from).max(0.0)));
         format!(
             "<rect class=\"shade\" x=\"{x}\" y=\"{y}\" width=\"{width}\" height=\"{}\"/>",
-            place(bottom - top)
+            coord(bottom - top)
         )
     };
     merged.into_iter().map(rect).collect()
@@ -107,23 +106,24 @@ fn shades(outcome: &Outcome, axis: &TimeAxis, top: f64, bottom: f64) -> String {
 fn time_grid(axis: &TimeAxis, bottom: f64) -> String {
     let mut out = String::new();
     for tick in axis.ticks() {
-        let x = place(axis.x(tick));
+        let x = coord(axis.x(tick));
         out.push_str(&format!(
             "<path class=\"grid\" d=\"M{x} 18V{}\"/><text class=\"tick\" x=\"{x}\" y=\"{}\" text-anchor=\"middle\">{}</text>",
-            place(bottom + 4.0),
-            place(bottom + 19.0),
+            coord(bottom + 4.0),
+            coord(bottom + 19.0),
             if tick == 0 { "0".to_owned() } else { span(tick) }
         ));
     }
-    let (x, y) = (place((LEFT + RIGHT) / 2.0), place(bottom + 36.0));
+    let (x, y) = (coord((LEFT + RIGHT) / 2.0), coord(bottom + 36.0));
     out.push_str(&format!(
-        "<text class=\"tick\" x=\"{x}\" y=\"{y}\" text-anchor=\"middle\">virtual time since the load began</text>"
+        "<text class=\"tick\" x=\"{x}\" y=\"{y}\" text-anchor=\"middle\">virtual time since \
+         the start of the load</text>"
     ));
     out
 }
 
-/// When the first invariant was seen broken. After the load there is no axis any more; the headline
-/// says it then.
+/// Marks the time of the first invariant violation. A violation after the load is beyond the axis
+/// and appears only in the headline.
 fn breach(outcome: &Outcome, axis: &TimeAxis, bottom: f64) -> String {
     let Some(first) = outcome.broken.first().filter(|first| first.at_ms <= axis.end_ms) else {
         return String::new();
@@ -134,15 +134,15 @@ fn breach(outcome: &Outcome, axis: &TimeAxis, bottom: f64) -> String {
     let (text_x, anchor) = if fits { (x + 6.0, "start") } else { (x - 6.0, "end") };
     format!(
         "<g class=\"breach\"><path d=\"M{} 2V{}\"/><text x=\"{}\" y=\"12\" text-anchor=\"{anchor}\">{}</text></g>",
-        place(x),
-        place(bottom),
-        place(text_x),
+        coord(x),
+        coord(bottom),
+        coord(text_x),
         Escaped(&words)
     )
 }
 
-/// Nothing to see: what a pointer that rests on a step of time is told, and what the time cursor
-/// reads.
+/// Draws an invisible rectangle for each interval. It provides the tooltip and the data for the
+/// time cursor.
 fn steps(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
     let step = |point: &Point| {
         let (left, right) = (axis.x(point.from_ms), axis.x(point.to_ms));
@@ -150,10 +150,10 @@ fn steps(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
             "<rect class=\"step\" data-from=\"{}\" data-to=\"{}\" x=\"{}\" y=\"{}\" width=\"{}\" height=\"{}\"><title>{}</title></rect>",
             point.from_ms,
             point.to_ms,
-            place(left),
-            place(top),
-            place(right - left),
-            place(bottom - top),
+            coord(left),
+            coord(top),
+            coord(right - left),
+            coord(bottom - top),
             in_words(point)
         )
     };
@@ -162,12 +162,12 @@ fn steps(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
 
 fn in_words(point: &Point) -> String {
     let waits = if point.acked > 0.0 {
-        format!("median wait {}, longest {}", span_f64(point.p50_ms), span_f64(point.max_ms))
+        format!("median latency {}, maximum {}", span_f64(point.p50_ms), span_f64(point.max_ms))
     } else {
-        "no ack".to_owned()
+        "no acks".to_owned()
     };
     format!(
-        "{} to {}: {:.0} sent and {:.0} acknowledged a second; {waits}; {:.0} waiting",
+        "{} to {}: {:.0} sent and {:.0} acknowledged per second; {waits}; {:.0} unacknowledged",
         moment(point.from_ms),
         moment(point.to_ms),
         point.sent,
@@ -192,14 +192,14 @@ fn acks(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
 }
 
 fn waits(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
-    // A second without acks has no wait, and leaves a gap.
+    // An interval without acks has no latency and leaves a gap in the line.
     let wait = |point: &Point, ms: f64| (point.acked > 0.0 && ms.is_finite()).then_some(ms);
     let all = points
         .iter()
         .filter(|point| point.acked > 0.0)
         .flat_map(|point| [point.p50_ms, point.max_ms]);
     let values = ValueAxis::log_if_wide(all, top, bottom);
-    let heading = if values.is_log { "Wait for the ack (log scale)" } else { "Wait for the ack" };
+    let heading = if values.is_log { "Ack latency (log scale)" } else { "Ack latency" };
     let mut out = value_grid(
         &values,
         heading,
@@ -214,15 +214,13 @@ fn waits(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
 
 fn backlog(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
     let values = ValueAxis::linear(points.iter().map(|point| point.waiting), top, bottom);
-    let mut out = value_grid(&values, "Messages waiting for their ack", &[], top, |value| {
-        grouped(value as u64)
-    });
+    let mut out =
+        value_grid(&values, "Unacknowledged messages", &[], top, |value| grouped(value as u64));
     out.push_str(&area(points, axis, &values, "waiting", |point| point.waiting));
     out
 }
 
-/// Heading with key, figures and lines of one plot. Every value is in the figures and the lines;
-/// colour only helps.
+/// Draws a plot's heading, legend, axis labels and grid lines. The plot is readable without colour.
 fn value_grid(
     values: &ValueAxis,
     heading: &str,
@@ -231,14 +229,14 @@ fn value_grid(
     write: impl Fn(f64) -> String,
 ) -> String {
     let mut out =
-        format!("<text class=\"head\" x=\"0\" y=\"{}\">{heading}</text>", place(top - 14.0));
+        format!("<text class=\"head\" x=\"0\" y=\"{}\">{heading}</text>", coord(top - 14.0));
     let mut x = LEFT + 110.0;
     for (class, words) in key {
-        let (y, line) = (place(top - 14.0), place(top - 18.0));
+        let (y, line) = (coord(top - 14.0), coord(top - 18.0));
         out.push_str(&format!(
             "<path class=\"line {class}\" d=\"M{} {line}h22\"/><text class=\"tick\" x=\"{}\" y=\"{y}\">{words}</text>",
-            place(x),
-            place(x + 28.0)
+            coord(x),
+            coord(x + 28.0)
         ));
         x += 120.0;
     }
@@ -246,15 +244,15 @@ fn value_grid(
         let y = values.y(tick);
         out.push_str(&format!(
             "<path class=\"grid\" d=\"M{LEFT} {}H{RIGHT}\"/><text class=\"tick\" x=\"138\" y=\"{}\" text-anchor=\"end\">{}</text>",
-            place(y),
-            place(y + 4.0),
+            coord(y),
+            coord(y + 4.0),
             write(tick)
         ));
     }
     out
 }
 
-/// A line in steps, as each value holds for its whole step of time; gaps where there is none.
+/// Draws a step line, because each value applies to its whole interval. Missing values leave gaps.
 fn line(
     points: &[Point],
     axis: &TimeAxis,
@@ -270,8 +268,8 @@ fn line(
             continue;
         };
         let command = if is_down { 'L' } else { 'M' };
-        let (x, y) = (place(axis.x(point.from_ms)), place(values.y(value)));
-        path.push_str(&format!("{command}{x} {y}H{}", place(axis.x(point.to_ms))));
+        let (x, y) = (coord(axis.x(point.from_ms)), coord(values.y(value)));
+        path.push_str(&format!("{command}{x} {y}H{}", coord(axis.x(point.to_ms))));
         is_down = true;
     }
     format!("<path class=\"line {class}\" d=\"{path}\"/>")
@@ -287,17 +285,17 @@ fn area(
     let ground = values.y(0.0);
     let mut path = String::new();
     for point in points {
-        let (x, y) = (place(axis.x(point.from_ms)), place(values.y(of(point))));
+        let (x, y) = (coord(axis.x(point.from_ms)), coord(values.y(of(point))));
         let command =
-            if path.is_empty() { format!("M{x} {}", place(ground)) } else { String::new() };
-        path.push_str(&format!("{command}L{x} {y}H{}", place(axis.x(point.to_ms))));
+            if path.is_empty() { format!("M{x} {}", coord(ground)) } else { String::new() };
+        path.push_str(&format!("{command}L{x} {y}H{}", coord(axis.x(point.to_ms))));
     }
     let outline = line(points, axis, values, class, |point| Some(of(point)));
-    format!("<path class=\"area {class}\" d=\"{path}V{}Z\"/>{outline}", place(ground))
+    format!("<path class=\"area {class}\" d=\"{path}V{}Z\"/>{outline}", coord(ground))
 }
 
-/// Second by second, or in steps: sums become means, and of extremes the largest stays, as that is
-/// what is looked for.
+/// Converts seconds to points. If a point covers several seconds, it has the mean of their rates
+/// and the maximum of their latencies and backlogs, so that peaks stay visible.
 fn points(seconds: &[Second]) -> Vec<Point> {
     let step = seconds.len().div_ceil(POINTS_MAX).max(1);
     seconds.chunks(step).map(point).collect()

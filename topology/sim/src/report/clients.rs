@@ -1,14 +1,14 @@
-//! The waits of each region's clients before, during and after the faults.
+//! The table of ack latencies for each region's clients before, during and after the faults.
 
-use super::text::{Escaped, counted, grouped, place, span, span_f64};
+use super::text::{Escaped, coord, counted, grouped, span, span_f64};
 use crate::outcome::{Latency, Outcome, RegionClients};
 
 /// Width of the longest bar.
 const BAR_WIDTH: f64 = 150.0;
-/// Bars begin here: nobody notices less.
+/// Latency at which the bars start. Lower latencies are imperceptible.
 const BAR_FROM_MS: f64 = 1.0;
 
-/// A table with a row for each region and phase.
+/// Renders a table with one row per region and phase.
 pub(super) fn section(outcome: &Outcome) -> String {
     if outcome.clients.is_empty() {
         return "<p class=\"quiet\">This run had no clients.</p>".to_owned();
@@ -17,12 +17,16 @@ pub(super) fn section(outcome: &Outcome) -> String {
     let longest = all.map(|wait| wait.p99_ms).filter(|ms| ms.is_finite()).fold(10.0, f64::max);
     let bodies: String = outcome.clients.iter().map(|clients| body(clients, longest)).collect();
     format!(
-        "<div class=\"wide\"><table class=\"clients\"><thead><tr><th scope=\"col\">Clients in</th><th scope=\"col\">Faults</th>\
-         <th scope=\"col\" class=\"num\">Sends</th><th scope=\"col\" class=\"num\">Median</th>\
-         <th scope=\"col\" class=\"num\">99 %</th><th scope=\"col\"><span class=\"unseen\">As bars</span></th>\
-         <th scope=\"col\" class=\"num\">Longest</th></tr></thead>{bodies}</table></div>\
-         <p class=\"quiet\">From send to ack, for messages sent before the first fault, while faults lasted, and after the \
-         last. The dark part of a bar is the median, the light part ends at the 99th percentile; log scale from 1 ms to {}.</p>",
+        "<div class=\"wide\"><table class=\"clients\"><thead><tr><th scope=\"col\">Client \
+         region</th><th scope=\"col\">Phase</th><th scope=\"col\" \
+         class=\"num\">Sends</th><th scope=\"col\" class=\"num\">Median</th><th \
+         scope=\"col\" class=\"num\">p99</th><th scope=\"col\"><span class=\"unseen\">Bar \
+         chart</span></th><th scope=\"col\" \
+         class=\"num\">Maximum</th></tr></thead>{bodies}</table></div><p \
+         class=\"quiet\">Send-to-ack latency of messages sent before the first fault, \
+         during the faults and after the last one. The dark part of a bar ends at the \
+         median and the light part at the 99th percentile, on a log scale from 1 ms to \
+         {}.</p>",
         span_f64(longest)
     )
 }
@@ -66,12 +70,12 @@ fn cells(wait: &Latency, longest: f64) -> String {
     )
 }
 
-/// Only repeats the figures beside it, so it is hidden from screen readers.
+/// Draws a latency bar. It only repeats the adjacent numbers, so it is hidden from screen readers.
 fn bar(wait: &Latency, longest: f64) -> String {
     let width = |ms: f64| {
         let share = (ms.max(BAR_FROM_MS) / BAR_FROM_MS).log10() / (longest / BAR_FROM_MS).log10();
         let share = if share.is_finite() { share.clamp(0.0, 1.0) } else { 0.0 };
-        place((share * BAR_WIDTH).max(1.0))
+        coord((share * BAR_WIDTH).max(1.0))
     };
     format!(
         "<svg class=\"bars\" viewBox=\"0 0 150 12\" width=\"150\" height=\"12\" aria-hidden=\"true\">\

@@ -1,13 +1,13 @@
-//! The faults as a table: for those who cannot see the bars, and for copying.
+//! The faults as a table, for screen readers and for copying.
 
 use super::lanes;
 use super::text::{Escaped, counted, exact, moment};
 use crate::outcome::{FaultSpan, Outcome};
 
-/// A run draws tens of faults, a bad file may plan any number.
+/// Maximum number of rows. A random scenario has few faults, but a file can have any number.
 const FAULTS_SHOWN_MAX: usize = 2_000;
 
-/// All of them in the order of the run, folded away; nothing when there were none.
+/// Renders the faults in chronological order as a collapsed table, or nothing if there are none.
 pub(super) fn table(outcome: &Outcome) -> String {
     if outcome.faults.is_empty() {
         return String::new();
@@ -15,10 +15,11 @@ pub(super) fn table(outcome: &Outcome) -> String {
     let rows: String =
         outcome.faults.iter().take(FAULTS_SHOWN_MAX).map(|fault| row(outcome, fault)).collect();
     format!(
-        "<details><summary>{} as a table</summary><div class=\"wide\"><table class=\"entries\"><thead><tr>\
-         <th scope=\"col\" class=\"num\">From</th><th scope=\"col\" class=\"num\">To</th>\
-         <th scope=\"col\" class=\"num\">For</th><th scope=\"col\" class=\"side\">Where</th><th scope=\"col\">What</th>\
-         </tr></thead><tbody>{rows}</tbody></table></div></details>",
+        "<details><summary>{} as a table</summary><div class=\"wide\"><table \
+         class=\"entries\"><thead><tr><th scope=\"col\" class=\"num\">Start</th><th \
+         scope=\"col\" class=\"num\">End</th><th scope=\"col\" \
+         class=\"num\">Duration</th><th scope=\"col\" class=\"side\">Target</th><th \
+         scope=\"col\">Fault</th></tr></thead><tbody>{rows}</tbody></table></div></details>",
         counted(outcome.faults.len() as u64, "fault")
     )
 }

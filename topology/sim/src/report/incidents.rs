@@ -1,9 +1,9 @@
-//! The effect of each region loss, in the figures of a recovery plan, with their definitions.
+//! The impact of each region outage in disaster recovery terms, with their definitions.
 
 use super::text::{Escaped, NOTHING, counted, exact, grouped, moment};
 use crate::outcome::{ClassIncident, Incident, Outcome};
 
-/// Heads of the columns: what stands there, and whether it is a figure.
+/// The heading of each column, and whether the column is numeric.
 const COLUMNS: [(&str, bool); 9] = [
     ("Region", false),
     ("Detection", true),
@@ -12,51 +12,51 @@ const COLUMNS: [(&str, bool); 9] = [
     ("Longest pause", true),
     ("Backlog", true),
     ("At risk", true),
-    ("RPO found", true),
-    ("RTO found", true),
+    ("Measured RPO", true),
+    ("Measured RTO", true),
 ];
 
 const INCIDENTS_IN_WORDS_MAX: usize = 3;
 
-/// In plain words, in the order of the columns.
+/// Definitions of the terms, in column order.
 const TERMS: [(&str, &str); 7] = [
     (
         "Detection",
-        "from the loss until every living core of the other regions knew. “never”: some never did.",
+        "time from the loss until every live core in the other regions had detected it. \
+         “never” means that some core did not.",
     ),
     (
         "Takeover",
-        "from detection until all multi-region shards of the region were served elsewhere. “never”: they were not.",
+        "time from detection until other regions served all of the region's multi-region \
+         shards. “never” means that they did not.",
     ),
     (
         "Durability",
-        "what an ack promised. multi-region: the message already stood on a replica in another region; region: it stood in \
-         its home region alone.",
+        "the guarantee of an ack. multi-region: the message is also stored on a replica in \
+         another region. region: it may be stored only in its home region.",
     ),
     (
         "Longest pause",
-        "a client's longest wait for an ack during the incident. “–”: nobody sent anything.",
+        "the longest wait for an ack during the incident. “–” means that nothing was sent.",
     ),
-    (
-        "Backlog",
-        "the most messages that waited for their ack at one moment; clients keep and resend them.",
-    ),
+    ("Backlog", "the peak number of unacknowledged messages. Clients keep and resend them."),
     (
         "At risk, RPO",
-        "acknowledged messages that stood on no replica outside the region when it was lost, and the age of the oldest of \
-         them: what would be gone if the region never came back. They return with the region. 0 ms: nothing was at risk.",
+        "the number of acknowledged messages that had no replica outside the region when it \
+         was lost, and the age of the oldest. They are recovered when the region returns, \
+         and lost if it never does. 0 ms means that nothing was at risk.",
     ),
     (
         "RTO",
-        "from the loss until the first message that was sent after it was acknowledged. “never”: none was.",
+        "time from the loss until the first ack of a message sent after it. “never” means \
+         that there was no such ack.",
     ),
 ];
 
-/// The table and its legend.
+/// Renders the table of incidents and its legend.
 pub(super) fn section(outcome: &Outcome) -> String {
     if outcome.incidents.is_empty() {
-        return "<p class=\"quiet\">No region was lost, drained or cut off in this run.</p>"
-            .to_owned();
+        return "<p class=\"quiet\">No region was lost or drained in this run.</p>".to_owned();
     }
     let heads: String = COLUMNS
         .iter()
@@ -79,7 +79,7 @@ pub(super) fn section(outcome: &Outcome) -> String {
     )
 }
 
-/// A sentence for each incident, unless there are too many.
+/// Renders a summary paragraph for each incident, unless there are too many.
 fn in_words(outcome: &Outcome) -> String {
     if outcome.incidents.len() > INCIDENTS_IN_WORDS_MAX {
         return String::new();
@@ -87,34 +87,34 @@ fn in_words(outcome: &Outcome) -> String {
     outcome
         .incidents
         .iter()
-        .map(|incident| format!("<p class=\"spoken\">{}</p>", Escaped(&spoken(incident))))
+        .map(|incident| format!("<p class=\"spoken\">{}</p>", Escaped(&summary(incident))))
         .collect()
 }
 
-fn spoken(incident: &Incident) -> String {
+fn summary(incident: &Incident) -> String {
     let Incident { region, kind, from_ms, .. } = incident;
     let back = match incident.to_ms {
-        Some(to_ms) => format!("was back {} later", exact(to_ms.saturating_sub(*from_ms))),
+        Some(to_ms) => format!("returned {} later", exact(to_ms.saturating_sub(*from_ms))),
         None => "did not return".to_owned(),
     };
     let known = match incident.detection_ms {
-        Some(ms) => format!("The other regions all knew after {}", exact(ms)),
-        None => "Some core of the other regions never knew".to_owned(),
+        Some(ms) => format!("All other regions detected this within {}", exact(ms)),
+        None => "Some cores in other regions never detected this".to_owned(),
     };
     let served = match incident.takeover_ms {
         Some(ms) => {
-            format!("its multi-region shards were all served elsewhere {} after that", exact(ms))
+            format!("its multi-region shards were all taken over {} after that", exact(ms))
         }
-        None => "not all of its multi-region shards were ever served elsewhere".to_owned(),
+        None => "some of its multi-region shards were never taken over".to_owned(),
     };
-    let classes: String = incident.classes.iter().map(spoken_class).collect();
+    let classes: String = incident.classes.iter().map(class_summary).collect();
     format!("{region} was {kind} at {} and {back}. {known}; {served}.{classes}", moment(*from_ms))
 }
 
-fn spoken_class(class: &ClassIncident) -> String {
+fn class_summary(class: &ClassIncident) -> String {
     let again = match class.rto_ms {
         Some(ms) => format!("new messages were acknowledged again after {}", exact(ms)),
-        None => "no message sent after it was ever acknowledged".to_owned(),
+        None => "no message sent after the outage began was acknowledged".to_owned(),
     };
     let risk = match class.at_risk {
         0 => "no acknowledged message was at risk".to_owned(),
@@ -127,7 +127,7 @@ fn spoken_class(class: &ClassIncident) -> String {
     format!(" Durability {}: {again}; {risk}.", class.durability)
 }
 
-/// One row for each class; what belongs to the whole incident spans them.
+/// Renders one row per durability class. Cells that apply to the whole incident span these rows.
 fn body(incident: &Incident) -> String {
     let rows = incident.classes.len().max(1);
     let mut out = format!(
@@ -141,7 +141,7 @@ fn body(incident: &Incident) -> String {
     );
     if incident.classes.is_empty() {
         out.push_str(
-            "<td colspan=\"6\" class=\"side quiet\">no conversation had its home there</td>",
+            "<td colspan=\"6\" class=\"side quiet\">no conversation had this home region</td>",
         );
     }
     for (index, class) in incident.classes.iter().enumerate() {

@@ -1,6 +1,6 @@
-//! Words in drawings: how wide they are, and where they do not hide each other.
+//! Estimates the width of labels and positions them so that they do not overlap.
 
-/// A rectangle of a drawing.
+/// A rectangle in a drawing.
 #[derive(Clone, Copy)]
 pub(super) struct Area {
     pub(super) left: f64,
@@ -22,41 +22,41 @@ impl Area {
     }
 }
 
-/// Width of words in the drawing's sans serif. Rust knows no fonts; 0.58 em a letter is a little
-/// more than the average.
+/// Estimates the width of sans-serif text. No font metrics are available, so this assumes 0.58 em
+/// per character, slightly more than the average.
 pub(super) fn width(words: &str, size: f64) -> f64 {
     words.chars().count() as f64 * size * 0.58
 }
 
-/// The same, for words in bold.
+/// Estimates the width of bold text.
 pub(super) fn width_bold(words: &str, size: f64) -> f64 {
     width(words, size) * 1.18
 }
 
 /// The occupied parts of a drawing.
-pub(super) struct Taken {
+pub(super) struct LabelLayout {
     frame: Area,
-    /// With what it costs to hide them.
+    /// Each occupied area, with the cost of overlapping it.
     areas: Vec<(Area, f64)>,
 }
 
-/// Crossing a line is not nice; hiding words is worse.
+/// Cost of overlapping a line. It is lower than the cost of overlapping text.
 const LINE_COST: f64 = 1.5;
-/// Lines count as a chain of squares of this size.
+/// Lines are approximated as chains of squares of this size.
 const LINE_STEP: f64 = 6.0;
 
-impl Taken {
-    /// Nothing is, inside this frame.
-    pub(super) fn nothing(frame: Area) -> Self {
+impl LabelLayout {
+    /// Creates an empty layout within `frame`.
+    pub(super) fn new(frame: Area) -> Self {
         Self { frame, areas: Vec::new() }
     }
 
-    /// This is.
+    /// Marks an area as occupied.
     pub(super) fn take(&mut self, area: Area) {
         self.areas.push((area, 3.0));
     }
 
-    /// A line is drawn from here to there.
+    /// Marks the line between two points as occupied.
     pub(super) fn cross(&mut self, from: (f64, f64), to: (f64, f64)) {
         let (wide, high) = (to.0 - from.0, to.1 - from.1);
         let steps = (wide.hypot(high) / LINE_STEP).clamp(1.0, 400.0) as u32;
@@ -70,13 +70,14 @@ impl Taken {
         }
     }
 
-    /// Takes the candidate that hides least, the earlier one when equal, and returns its index.
+    /// Occupies the candidate with the least overlap and returns its index. Ties go to the earlier
+    /// candidate.
     pub(super) fn take_best(&mut self, candidates: &[Area]) -> usize {
         let (mut best, mut least) = (0, f64::INFINITY);
         for (index, candidate) in candidates.iter().enumerate() {
             let hidden: f64 =
                 self.areas.iter().map(|(area, cost)| area.overlap(candidate) * cost).sum();
-            // A label outside the frame cannot be read.
+            // A label outside the frame is unreadable, so penalize it heavily.
             let cost = hidden + 12.0 * candidate.outside(&self.frame);
             if cost + 0.5 < least {
                 (best, least) = (index, cost);

@@ -1,28 +1,29 @@
-//! Bars over time: which faults lay on which region or link, and how the others answered.
+//! The bars of the time chart: the faults on each region or link, and the recovery from each
+//! incident.
 
 use std::collections::BTreeSet;
 
 use super::axis::{RIGHT, TimeAxis};
 use super::labels;
-use super::text::{Escaped, moment, place, shortened, span, span_or};
+use super::text::{Escaped, coord, moment, shortened, span, span_or};
 use crate::outcome::{FaultSpan, Incident, Outcome};
 
 /// Height of one row of bars.
 const ROW: f64 = 22.0;
-/// Between two lanes.
+/// Vertical space between lanes.
 const LANE_GAP: f64 = 7.0;
 const FONT: f64 = 11.5;
-/// A moment is drawn this wide, or nobody would see it.
+/// Minimum width of a bar, so that very short events stay visible.
 const BAR_WIDTH_MIN: f64 = 3.0;
 const NAME_CHARS_MAX: usize = 21;
 const LABEL_CHARS_MAX: usize = 52;
-/// A random walk may inject hundreds; beyond this the page would be nothing else.
+/// Maximum number of faults drawn. More would crowd out the rest of the page.
 const FAULTS_SHOWN_MAX: usize = 200;
 
-/// With more incidents than this, each gets one bar instead of one for each step of its recovery.
+/// Above this number of incidents, each gets a single bar instead of one per recovery step.
 const LANES_IN_FULL_MAX: usize = 4;
 
-/// Bars that belong to one thing.
+/// The bars of one region, link or incident.
 struct Lane {
     name: String,
     bars: Vec<Bar>,
@@ -35,7 +36,7 @@ struct Bar {
     to_ms: u64,
 }
 
-/// A bar and its label, where they were put.
+/// A bar and its label with their computed positions.
 struct Placed<'a> {
     bar: &'a Bar,
     row: usize,
@@ -46,7 +47,7 @@ struct Placed<'a> {
     anchor: &'static str,
 }
 
-/// Draws the lanes below `top`; returns the drawing and where it ends.
+/// Draws the lanes below `top`. Returns the SVG and the y coordinate of its bottom.
 pub(super) fn draw(outcome: &Outcome, axis: &TimeAxis, top: f64) -> (String, f64) {
     let mut out = String::new();
     let mut y = heading(&mut out, "Faults", top);
@@ -54,7 +55,7 @@ pub(super) fn draw(outcome: &Outcome, axis: &TimeAxis, top: f64) -> (String, f64
     if faults.is_empty() {
         out.push_str(&format!(
             "<text class=\"quiet\" x=\"150\" y=\"{}\">none in this run</text>",
-            place(y + 15.0)
+            coord(y + 15.0)
         ));
         y += ROW + LANE_GAP;
     }
@@ -75,18 +76,18 @@ pub(super) fn draw(outcome: &Outcome, axis: &TimeAxis, top: f64) -> (String, f64
     (out, y)
 }
 
-/// Number of faults that are not drawn.
+/// Returns the number of faults that are not drawn.
 pub(super) fn faults_left_out(outcome: &Outcome) -> usize {
     outcome.faults.len().saturating_sub(FAULTS_SHOWN_MAX)
 }
 
-/// The target of a fault, in words.
+/// Returns the names of a fault's targets, separated by commas.
 pub(super) fn place_names(outcome: &Outcome, fault: &FaultSpan) -> String {
     let names: Vec<String> = places(outcome, fault).into_iter().map(|(_, name)| name).collect();
     names.join(", ")
 }
 
-/// The lane of a link.
+/// Returns the name of a link's lane.
 pub(super) fn link_name(a: &str, b: &str) -> String {
     format!("{a} ↔ {b}")
 }
@@ -94,15 +95,16 @@ pub(super) fn link_name(a: &str, b: &str) -> String {
 fn heading(out: &mut String, words: &str, top: f64) -> f64 {
     out.push_str(&format!(
         "<text class=\"head\" x=\"0\" y=\"{}\">{words}</text>",
-        place(top + 12.0)
+        coord(top + 12.0)
     ));
     top + 22.0
 }
 
-/// The whole world first, then regions in the world's order, then links.
+/// Groups the faults into lanes: global faults first, then regions in the world's order, then
+/// links.
 fn fault_lanes(outcome: &Outcome) -> Vec<Lane> {
     let mut shown: Vec<&FaultSpan> = outcome.faults.iter().take(FAULTS_SHOWN_MAX).collect();
-    // Rows fill from the left, so that few are needed.
+    // Filling rows from the left minimizes their number.
     shown.sort_by_key(|fault| fault.from_ms);
     let mut lanes: Vec<(usize, Lane)> = Vec::new();
     for fault in shown {
@@ -123,7 +125,7 @@ fn fault_lanes(outcome: &Outcome) -> Vec<Lane> {
     lanes.into_iter().map(|(_, lane)| lane).collect()
 }
 
-/// The targets of a fault, each with its place in the order of lanes.
+/// Returns the targets of a fault, each with the sort key of its lane.
 fn places(outcome: &Outcome, fault: &FaultSpan) -> Vec<(usize, String)> {
     let world = outcome.regions.len();
     if let (true, [a, b]) = (fault.is_link, fault.regions.as_slice()) {
@@ -152,7 +154,7 @@ fn recovery_lane(incident: &Incident, axis: &TimeAxis) -> Lane {
     }];
     if let Some(detection) = incident.detection_ms {
         let after = incident.takeover_ms.map(|takeover| detection.saturating_add(takeover));
-        let label = format!("served elsewhere: {}", span_or(incident.takeover_ms, "never"));
+        let label = format!("taken over: {}", span_or(incident.takeover_ms, "never"));
         bars.push(Bar {
             class: "takeover",
             label,
@@ -161,13 +163,14 @@ fn recovery_lane(incident: &Incident, axis: &TimeAxis) -> Lane {
         });
     }
     for class in &incident.classes {
-        let label = format!("{} acks again: {}", class.durability, span_or(class.rto_ms, "never"));
+        let label =
+            format!("{} acks resumed: {}", class.durability, span_or(class.rto_ms, "never"));
         bars.push(Bar { class: "return", label, from_ms, to_ms: until(class.rto_ms) });
     }
     Lane { name: format!("{} {}", incident.region, incident.kind), bars }
 }
 
-/// The same in one bar.
+/// Returns a lane that shows an incident's recovery as a single bar.
 fn short_recovery(incident: &Incident, axis: &TimeAxis) -> Lane {
     let after = incident
         .detection_ms
@@ -175,7 +178,7 @@ fn short_recovery(incident: &Incident, axis: &TimeAxis) -> Lane {
         .map(|(known, served)| known.saturating_add(served));
     let known = span_or(incident.detection_ms, "never");
     let label =
-        format!("detected: {known}, served elsewhere: {}", span_or(incident.takeover_ms, "never"));
+        format!("detected: {known}, taken over: {}", span_or(incident.takeover_ms, "never"));
     let to_ms = after.map_or(axis.end_ms, |after| incident.from_ms.saturating_add(after));
     let bars = vec![Bar { class: "takeover", label, from_ms: incident.from_ms, to_ms }];
     Lane { name: format!("{} {}", incident.region, incident.kind), bars }
@@ -185,7 +188,7 @@ fn draw_lane(out: &mut String, lane: &Lane, axis: &TimeAxis, top: f64) -> f64 {
     let placed = pack(lane, axis);
     let rows = placed.iter().map(|bar| bar.row + 1).max().unwrap_or(1);
     let short = shortened(&lane.name, NAME_CHARS_MAX);
-    let baseline = place(top + 15.0);
+    let baseline = coord(top + 15.0);
     out.push_str(&format!(
         "<text class=\"name\" x=\"138\" y=\"{baseline}\" text-anchor=\"end\"><title>{}</title>{}</text>",
         Escaped(&lane.name),
@@ -207,17 +210,17 @@ fn draw_bar(out: &mut String, placed: &Placed<'_>, top: f64) {
         Escaped(label),
         moment(*from_ms),
         moment(*to_ms),
-        place(placed.left),
-        place(top + 3.0),
-        place(placed.width),
-        place(placed.label_x),
-        place(top + 15.0),
+        coord(placed.left),
+        coord(top + 3.0),
+        coord(placed.width),
+        coord(placed.label_x),
+        coord(top + 15.0),
         placed.anchor,
         Escaped(&placed.label)
     ));
 }
 
-/// Puts each bar, with its label, into the first row where both are free.
+/// Assigns each bar and its label to the first row that has room for both.
 fn pack<'a>(lane: &'a Lane, axis: &TimeAxis) -> Vec<Placed<'a>> {
     let mut rows: Vec<Vec<(f64, f64)>> = Vec::new();
     let mut placed = Vec::with_capacity(lane.bars.len());
@@ -235,7 +238,7 @@ fn pack<'a>(lane: &'a Lane, axis: &TimeAxis) -> Vec<Placed<'a>> {
     placed
 }
 
-/// The label stands in its bar when it fits, else after it, else before it.
+/// Positions a bar. Its label goes inside it if it fits, otherwise after it, otherwise before it.
 fn put<'a>(bar: &'a Bar, axis: &TimeAxis) -> (Placed<'a>, (f64, f64)) {
     let left = axis.x(bar.from_ms).min(RIGHT - BAR_WIDTH_MIN);
     let width = (axis.x(bar.to_ms) - left).max(BAR_WIDTH_MIN);

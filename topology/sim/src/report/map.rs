@@ -1,32 +1,31 @@
-//! The world: regions where they are, the links between them, and which of both the faults
-//! concerned.
+//! The world map, which shows regions and links and highlights those affected by faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::basemap::{self, HEIGHT, WIDTH, point};
-use super::labels::{self, Area, Taken};
+use super::labels::{self, Area, LabelLayout};
 use super::lanes::link_name;
-use super::text::{Escaped, counted, place, shortened, span_f64};
-use crate::outcome::{LinkFacts, Outcome, RegionFacts};
+use super::text::{Escaped, coord, counted, shortened, span_f64};
+use crate::outcome::{LinkInfo, Outcome, RegionInfo};
 
 const FONT: f64 = 13.0;
 const NAME_CHARS_MAX: usize = 24;
-/// With more links than this, only those that faults concerned inject their delay; all are in the
-/// table below.
+/// Above this number of links, only those affected by faults are labelled with their delay. The
+/// table below the map lists all of them.
 const LINK_LABELS_MAX: usize = 15;
-/// Colours that the style sheet knows.
+/// Number of zone colours in the style sheet.
 const ZONE_COLOURS: usize = 7;
 
-/// From and to, milliseconds.
+/// Start and end times in milliseconds.
 type Spans = Vec<(u64, u64)>;
 
-/// Targets and times of the faults.
-struct Concerned<'a> {
+/// The regions and links affected by faults, with the times.
+struct Affected<'a> {
     regions: BTreeMap<&'a str, Spans>,
     links: BTreeMap<(&'a str, &'a str), Spans>,
 }
 
-/// The drawing, its legend, and the delays as a table.
+/// Renders the map, its legend and the table of delays.
 pub(super) fn section(outcome: &Outcome) -> String {
     if outcome.regions.is_empty() {
         return "<p class=\"quiet\">This world has no regions.</p>".to_owned();
@@ -35,64 +34,64 @@ pub(super) fn section(outcome: &Outcome) -> String {
 }
 
 fn drawing(outcome: &Outcome) -> String {
-    let concerned = Concerned::by(outcome);
-    let mut taken = Taken::nothing(Area { left: 0.0, top: 0.0, right: WIDTH, bottom: HEIGHT });
+    let affected = Affected::by(outcome);
+    let mut layout = LabelLayout::new(Area { left: 0.0, top: 0.0, right: WIDTH, bottom: HEIGHT });
     for region in &outcome.regions {
         let (x, y) = point(region);
-        taken.take(Area { left: x - 9.0, top: y - 9.0, right: x + 9.0, bottom: y + 9.0 });
+        layout.take(Area { left: x - 9.0, top: y - 9.0, right: x + 9.0, bottom: y + 9.0 });
     }
     for (from, to) in outcome.links.iter().filter_map(|link| line(outcome, link)).flatten() {
-        taken.cross(from, to);
+        layout.cross(from, to);
     }
-    // Names are placed first, as they matter more than delays, and drawn last, so that no line
-    // crosses them.
+    // Region names take priority over delays, so position them first. Draw them last, so that no
+    // line covers them.
     let zones = zones(outcome);
     let dots: String =
-        outcome.regions.iter().map(|region| dot(region, &zones, &concerned, &mut taken)).collect();
+        outcome.regions.iter().map(|region| dot(region, &zones, &affected, &mut layout)).collect();
     let (mut lines, mut figures) = (String::new(), String::new());
     for link in &outcome.links {
-        draw_link(outcome, link, &concerned, &mut taken, (&mut lines, &mut figures));
+        draw_link(outcome, link, &affected, &mut layout, (&mut lines, &mut figures));
     }
     format!(
         "<svg class=\"map{}\" viewBox=\"0 0 {} {}\" role=\"img\" aria-labelledby=\"map-title map-desc\">\
          <title id=\"map-title\">Map of the world {}</title><desc id=\"map-desc\">{}</desc>{}{lines}{figures}{dots}</svg>",
         if outcome.links.len() > LINK_LABELS_MAX { " many" } else { "" },
-        place(WIDTH),
-        place(HEIGHT),
+        coord(WIDTH),
+        coord(HEIGHT),
         Escaped(&outcome.world),
-        Escaped(&described(outcome, &concerned)),
+        Escaped(&described(outcome, &affected)),
         basemap::draw()
     )
 }
 
-fn described(outcome: &Outcome, concerned: &Concerned<'_>) -> String {
+fn described(outcome: &Outcome, affected: &Affected<'_>) -> String {
     let names: Vec<&str> = outcome.regions.iter().map(|region| region.name.as_str()).collect();
-    let hit: Vec<&str> = concerned.regions.keys().copied().collect();
-    let hit = if hit.is_empty() { "no single region".to_owned() } else { hit.join(", ") };
-    format!("Regions: {}. Faults concerned {hit}.", names.join(", "))
+    let hit: Vec<&str> = affected.regions.keys().copied().collect();
+    let hit = if hit.is_empty() { "no specific region".to_owned() } else { hit.join(", ") };
+    format!("Regions: {}. Faults affected {hit}.", names.join(", "))
 }
 
-/// A region's mark and its name, on the side where the name hides least.
+/// Draws a region's marker, with its name on the side where it overlaps least.
 fn dot(
-    region: &RegionFacts,
+    region: &RegionInfo,
     zones: &[&str],
-    concerned: &Concerned<'_>,
-    taken: &mut Taken,
+    affected: &Affected<'_>,
+    layout: &mut LabelLayout,
 ) -> String {
     let (x, y) = point(region);
-    let hit = concerned.regions.get(region.name.as_str());
+    let hit = affected.regions.get(region.name.as_str());
     let is_hit = hit.is_some();
     let mut marks = String::new();
     if is_hit {
         marks.push_str(&format!(
             "<circle class=\"hit\" cx=\"{}\" cy=\"{}\" r=\"13\"/>",
-            place(x),
-            place(y)
+            coord(x),
+            coord(y)
         ));
     }
     marks.push_str(&zone_marks(region, zones, x, y));
     let name = shortened(&region.name, NAME_CHARS_MAX);
-    let (text_x, text_y, anchor) = beside(x, y, labels::width_bold(&name, FONT), taken);
+    let (text_x, text_y, anchor) = beside(x, y, labels::width_bold(&name, FONT), layout);
     let is_hit = if is_hit { " is-hit" } else { "" };
     format!(
         "<g class=\"region{is_hit}\"{}><title>{}: {}, {}; zones: {}</title>{marks}\
@@ -102,22 +101,22 @@ fn dot(
         counted(region.cores.into(), "core"),
         counted(region.edges.into(), "edge"),
         Escaped(&zone_list(region)),
-        place(text_x),
-        place(text_y),
+        coord(text_x),
+        coord(text_y),
         Escaped(&name)
     )
 }
 
-/// One disc inside the other when a region keeps the data of several zones; the first is the
+/// Draws one concentric disc per zone that stores data in the region, with the first zone
 /// innermost.
-fn zone_marks(region: &RegionFacts, zones: &[&str], x: f64, y: f64) -> String {
-    let (x, y) = (place(x), place(y));
+fn zone_marks(region: &RegionInfo, zones: &[&str], x: f64, y: f64) -> String {
+    let (x, y) = (coord(x), coord(y));
     if region.zones.is_empty() {
         return format!("<circle class=\"dot\" cx=\"{x}\" cy=\"{y}\" r=\"5.5\"/>");
     }
     let mut marks = String::new();
     for (ring, zone) in region.zones.iter().take(3).enumerate().rev() {
-        let radius = place(5.5 + 2.5 * ring as f64);
+        let radius = coord(5.5 + 2.5 * ring as f64);
         let class = zone_class(zone, zones);
         marks.push_str(&format!(
             "<circle class=\"dot {class}\" cx=\"{x}\" cy=\"{y}\" r=\"{radius}\"/>"
@@ -126,7 +125,7 @@ fn zone_marks(region: &RegionFacts, zones: &[&str], x: f64, y: f64) -> String {
     marks
 }
 
-fn beside(x: f64, y: f64, wide: f64, taken: &mut Taken) -> (f64, f64, &'static str) {
+fn beside(x: f64, y: f64, wide: f64, layout: &mut LabelLayout) -> (f64, f64, &'static str) {
     let options = [
         (x + 19.0, y + 4.5, "start"),
         (x - 19.0, y + 4.5, "end"),
@@ -145,15 +144,15 @@ fn beside(x: f64, y: f64, wide: f64, taken: &mut Taken) -> (f64, f64, &'static s
         };
         Area { left, top: text_y - FONT + 1.0, right: left + wide, bottom: text_y + 4.0 }
     });
-    options[taken.take_best(&areas)]
+    options[layout.take_best(&areas)]
 }
 
-/// From one end to the other.
+/// The two end points of a line segment.
 type Line = ((f64, f64), (f64, f64));
 
-/// A straight line, the short way round; across the date line it leaves on one side and enters on
-/// the other.
-fn line(outcome: &Outcome, link: &LinkFacts) -> Option<Vec<Line>> {
+/// Returns the segments of the shorter straight line for a link. A line that crosses the date line
+/// has two segments.
+fn line(outcome: &Outcome, link: &LinkInfo) -> Option<Vec<Line>> {
     let find = |name: &str| outcome.regions.iter().find(|region| region.name == name).map(point);
     let ((ax, ay), (bx, by)) = (find(&link.a)?, find(&link.b)?);
     if (bx - ax).abs() <= WIDTH / 2.0 {
@@ -165,17 +164,17 @@ fn line(outcome: &Outcome, link: &LinkFacts) -> Option<Vec<Line>> {
 
 fn draw_link(
     outcome: &Outcome,
-    link: &LinkFacts,
-    concerned: &Concerned<'_>,
-    taken: &mut Taken,
+    link: &LinkInfo,
+    affected: &Affected<'_>,
+    layout: &mut LabelLayout,
     (lines, figures): (&mut String, &mut String),
 ) {
     let Some(parts) = line(outcome, link) else { return };
     let mut path = String::new();
     for ((ax, ay), (bx, by)) in &parts {
-        path.push_str(&format!("M{} {}L{} {}", place(*ax), place(*ay), place(*bx), place(*by)));
+        path.push_str(&format!("M{} {}L{} {}", coord(*ax), coord(*ay), coord(*bx), coord(*by)));
     }
-    let hit = concerned.links.get(&ordered(&link.a, &link.b));
+    let hit = affected.links.get(&ordered(&link.a, &link.b));
     let is_hit = hit.is_some();
     let class = if is_hit { "link is-hit" } else { "link" };
     let delay = span_f64(link.delay_ms);
@@ -189,15 +188,15 @@ fn draw_link(
         return;
     }
     let Some((a, b)) = parts.first() else { return };
-    let (x, y) = along(*a, *b, labels::width(&delay, FONT - 1.5), taken);
-    let (x, y) = (place(x), place(y + 4.0));
+    let (x, y) = along(*a, *b, labels::width(&delay, FONT - 1.5), layout);
+    let (x, y) = (coord(x), coord(y + 4.0));
     figures.push_str(&format!(
         "<text class=\"delay\" x=\"{x}\" y=\"{y}\" text-anchor=\"middle\">{delay}</text>"
     ));
 }
 
-/// The place on a line where a label hides least: the middle if possible.
-fn along(a: (f64, f64), b: (f64, f64), wide: f64, taken: &mut Taken) -> (f64, f64) {
+/// Returns the point on a line at which a label overlaps least, preferring the middle.
+fn along(a: (f64, f64), b: (f64, f64), wide: f64, layout: &mut LabelLayout) -> (f64, f64) {
     let options = [0.5, 0.42, 0.58, 0.34, 0.66, 0.26, 0.74, 0.18, 0.82]
         .map(|share| (a.0 + (b.0 - a.0) * share, a.1 + (b.1 - a.1) * share));
     let areas = options.map(|(x, y)| Area {
@@ -206,7 +205,7 @@ fn along(a: (f64, f64), b: (f64, f64), wide: f64, taken: &mut Taken) -> (f64, f6
         right: x + wide / 2.0 + 2.0,
         bottom: y + 8.0,
     });
-    options[taken.take_best(&areas)]
+    options[layout.take_best(&areas)]
 }
 
 fn legend(outcome: &Outcome) -> String {
@@ -217,14 +216,15 @@ fn legend(outcome: &Outcome) -> String {
         items.push_str(&format!("<li><i class=\"swatch {class}\"></i>zone {}</li>", Escaped(zone)));
     }
     format!(
-        "<figcaption><ul class=\"legend\">{items}<li><i class=\"swatch ring\"></i>a fault concerned this region</li>\
-         <li><i class=\"swatch cut\"></i>a fault concerned this link</li></ul>\
-         A dot has the colour of the zone whose data rests there, rings stand for further zones. Figures on links are \
-         delays, one way.</figcaption>"
+        "<figcaption><ul class=\"legend\">{items}<li><i class=\"swatch ring\"></i>region \
+         affected by a fault</li><li><i class=\"swatch cut\"></i>link affected by a \
+         fault</li></ul>A dot has the colour of the zone that stores data in the region, \
+         with a ring for each further zone. Links are labelled with their one-way \
+         delay.</figcaption>"
     )
 }
 
-/// Every region with its facts, and its delay to each other.
+/// Renders a table of the regions with their zones, node counts and delays to each other.
 fn delays(outcome: &Outcome) -> String {
     let heads: String = outcome
         .regions
@@ -239,7 +239,7 @@ fn delays(outcome: &Outcome) -> String {
     )
 }
 
-fn delay_row(outcome: &Outcome, region: &RegionFacts) -> String {
+fn delay_row(outcome: &Outcome, region: &RegionInfo) -> String {
     let mut cells = String::new();
     for other in &outcome.regions {
         let link = outcome
@@ -258,23 +258,23 @@ fn delay_row(outcome: &Outcome, region: &RegionFacts) -> String {
     )
 }
 
-impl<'a> Concerned<'a> {
+impl<'a> Affected<'a> {
     fn by(outcome: &'a Outcome) -> Self {
-        let mut concerned = Self { regions: BTreeMap::new(), links: BTreeMap::new() };
+        let mut affected = Self { regions: BTreeMap::new(), links: BTreeMap::new() };
         for fault in &outcome.faults {
             let span = (fault.from_ms, fault.to_ms);
             match fault.regions.as_slice() {
                 [a, b] if fault.is_link => {
-                    concerned.links.entry(ordered(a, b)).or_default().push(span)
+                    affected.links.entry(ordered(a, b)).or_default().push(span)
                 }
-                names => names.iter().for_each(|name| concerned.region(name, span)),
+                names => names.iter().for_each(|name| affected.region(name, span)),
             }
         }
         for incident in &outcome.incidents {
-            concerned
+            affected
                 .region(&incident.region, (incident.from_ms, incident.to_ms.unwrap_or(u64::MAX)));
         }
-        concerned
+        affected
     }
 
     fn region(&mut self, name: &'a str, span: (u64, u64)) {
@@ -282,7 +282,8 @@ impl<'a> Concerned<'a> {
     }
 }
 
-/// For the time cursor of the script, which marks what was concerned at that moment.
+/// Returns the `data-spans` attribute, which the script's time cursor uses to highlight affected
+/// elements.
 fn spans_attribute(spans: Option<&Spans>) -> String {
     let Some(spans) = spans else { return String::new() };
     let written: Vec<String> = spans.iter().map(|(from, to)| format!("{from}-{to}")).collect();
@@ -295,13 +296,14 @@ fn zones(outcome: &Outcome) -> Vec<&str> {
     zones.into_iter().collect()
 }
 
-/// Beyond the palette colours come again; the names are in the legend, the tooltips and the table.
+/// Returns a zone's CSS class. Colours repeat when the palette is exhausted, but the legend,
+/// tooltips and table name each zone.
 fn zone_class(zone: &str, zones: &[&str]) -> String {
     let index = zones.iter().position(|known| *known == zone).unwrap_or(0);
     format!("zone-{}", index % ZONE_COLOURS)
 }
 
-fn zone_list(region: &RegionFacts) -> String {
+fn zone_list(region: &RegionInfo) -> String {
     if region.zones.is_empty() { "none".to_owned() } else { region.zones.join(", ") }
 }
 

@@ -1,6 +1,7 @@
-// Niceties. Whatever they need is made here, so that without JavaScript nothing useless is shown.
+// Optional enhancements. The script creates its own controls, so that the page shows no inactive
+// controls without JavaScript.
 
-// A filter for the timeline.
+// Adds a filter to the timeline.
 document.querySelectorAll("details.timeline").forEach(function (details) {
   var rows = Array.prototype.slice.call(details.querySelectorAll("tbody tr"));
   var label = document.createElement("label");
@@ -9,7 +10,7 @@ document.querySelectorAll("details.timeline").forEach(function (details) {
   label.className = "filter";
   label.textContent = "Show only ";
   input.type = "search";
-  input.placeholder = "a node, a name, a word";
+  input.placeholder = "node, user or keyword";
   shown.setAttribute("role", "status");
   label.append(input, shown);
   details.querySelector("summary").after(label);
@@ -25,7 +26,8 @@ document.querySelectorAll("details.timeline").forEach(function (details) {
   });
 });
 
-// A cursor over time: reads the plots and shows what was concerned at that moment, on the bars and on the map.
+// Adds a time cursor, which shows the plotted values at a given time and highlights the affected
+// bars and map elements.
 document.querySelectorAll("svg.time").forEach(function (chart) {
   var steps = Array.prototype.slice.call(chart.querySelectorAll(".step"));
   var end = Number(chart.dataset.end), left = Number(chart.dataset.left), right = Number(chart.dataset.right);
@@ -45,7 +47,7 @@ document.querySelectorAll("svg.time").forEach(function (chart) {
   range.max = end;
   range.step = Math.max(1, Math.min(100, Math.round(end / 1000)));
   range.value = 0;
-  words.textContent = "Move over the plots, or drag, to read a moment here and on the map.";
+  words.textContent = "Hover over the plots or drag the slider to inspect a point in time here and on the map.";
   label.append(range);
   controls.append(label, words);
   chart.parentNode.after(controls);
@@ -83,7 +85,8 @@ document.querySelectorAll("svg.time").forEach(function (chart) {
   addEventListener("beforeprint", clear);
 });
 
-// The command, ready to paste. Clipboards are closed to some pages from files; then the text is there to select.
+// Adds a button that copies the replay command. Some browsers deny clipboard access to local files,
+// but the text can still be selected.
 document.querySelectorAll(".command").forEach(function (command) {
   if (!navigator.clipboard) { return; }
   var button = document.createElement("button");
@@ -98,7 +101,7 @@ document.querySelectorAll(".command").forEach(function (command) {
   command.append(button);
 });
 
-// Paper cannot unfold: open everything before printing.
+// Expands collapsed sections, except the timeline, before printing.
 addEventListener("beforeprint", function () {
   document.querySelectorAll("details:not(.timeline)").forEach(function (details) { details.open = true; });
 });

@@ -1,19 +1,19 @@
-use super::text::place;
+use super::text::coord;
 use super::{html, json};
 use crate::outcome::{
-    Broken, ClassIncident, Counts, Entry, FaultSpan, Incident, Latency, LinkFacts, Outcome,
-    RegionClients, RegionFacts, Second,
+    ClassIncident, Counts, Entry, FaultSpan, Incident, Latency, LinkInfo, Outcome, RegionClients,
+    RegionInfo, Second, Violation,
 };
 
-/// The text of an attacker, or of an unlucky name.
+/// Text that tries to inject markup.
 const HOSTILE: &str = "</title></script><script>alert(1)</script><img src=x onerror='a()'>\" onload=\"a() & \u{202e}\0";
 
-fn region(name: &str, lat: f64, lon: f64) -> RegionFacts {
-    RegionFacts { name: name.into(), lat, lon, zones: vec!["global".into()], cores: 3, edges: 2 }
+fn region(name: &str, lat: f64, lon: f64) -> RegionInfo {
+    RegionInfo { name: name.into(), lat, lon, zones: vec!["global".into()], cores: 3, edges: 2 }
 }
 
-fn link(a: &str, b: &str, delay_ms: f64) -> LinkFacts {
-    LinkFacts { a: a.into(), b: b.into(), delay_ms }
+fn link(a: &str, b: &str, delay_ms: f64) -> LinkInfo {
+    LinkInfo { a: a.into(), b: b.into(), delay_ms }
 }
 
 fn entry(at_ms: u64, who: &str, what: &str) -> Entry {
@@ -104,7 +104,7 @@ fn rehearsed() -> Outcome {
 }
 
 fn broken() -> Outcome {
-    let found = |invariant: &str, at_ms| Broken {
+    let found = |invariant: &str, at_ms| Violation {
         invariant: invariant.into(),
         at_ms,
         what: format!("{invariant} m-0193"),
@@ -116,7 +116,7 @@ fn broken() -> Outcome {
     }
 }
 
-/// As odd as numbers and names can be.
+/// Returns an outcome with extreme numbers and very long names.
 fn odd() -> Outcome {
     let mut odd = broken();
     let odd_numbers =
@@ -154,7 +154,7 @@ fn odd() -> Outcome {
     odd
 }
 
-/// Every text that a run can bring is hostile.
+/// Returns an outcome in which every string is [`HOSTILE`].
 fn hostile() -> Outcome {
     let mut outcome = broken();
     let texts = [&mut outcome.scenario, &mut outcome.about, &mut outcome.world, &mut outcome.hash];
@@ -197,26 +197,27 @@ fn samples() -> [(&'static str, Outcome); 5] {
     ]
 }
 
-/// The page without style and script, which are ours and hold `<` and `http`-like words at will.
+/// Returns the page without its style sheet and script, which are trusted and may contain `<`.
 fn markup(page: &str) -> String {
     let mut rest = page;
     let mut kept = String::new();
     for element in ["style", "script"] {
-        let (before, after) = rest.split_once(&format!("<{element}>")).expect("the page has one");
+        let (before, after) =
+            rest.split_once(&format!("<{element}>")).expect("the page has this element");
         kept.push_str(before);
-        rest = after.split_once(&format!("</{element}>")).expect("it is closed").1;
+        rest = after.split_once(&format!("</{element}>")).expect("the element is closed").1;
     }
     kept + rest
 }
 
-/// The first thing that is wrong with the nesting of tags or the quotes of attributes.
+/// Returns the first error in the nesting of tags or the quoting of attributes.
 fn flaw(page: &str) -> Option<String> {
     const VOID: [&str; 4] = ["!doctype", "meta", "br", "input"];
     let mut open: Vec<&str> = Vec::new();
     let mut rest = page;
     while let Some((text, after)) = rest.split_once('<') {
         if text.contains('>') {
-            return Some(format!("a loose > in {text}"));
+            return Some(format!("stray > in {text}"));
         }
         let (tag, after) = after.split_once('>')?;
         rest = after;
@@ -230,10 +231,10 @@ fn flaw(page: &str) -> Option<String> {
             open.push(name);
         }
         if tag.matches('"').count() % 2 != 0 || tag.contains('<') {
-            return Some(format!("an odd quote in <{tag}>"));
+            return Some(format!("unbalanced quote in <{tag}>"));
         }
     }
-    open.pop().map(|name| format!("<{name}> stays open"))
+    open.pop().map(|name| format!("<{name}> is never closed"))
 }
 
 #[test]
@@ -244,7 +245,7 @@ fn every_page_is_well_formed() {
 }
 
 #[test]
-fn the_check_for_well_formed_pages_finds_flaws() {
+fn the_well_formedness_check_detects_errors() {
     assert_eq!(flaw("<p>a<br>b <rect x=\"1\"/></p>"), None);
     for page in ["<p>", "</p>", "<p><b></p></b>", "<p class=\"a>b</p>", "<p>a > b</p>"] {
         assert!(flaw(page).is_some(), "in {page}");
@@ -255,28 +256,28 @@ fn the_check_for_well_formed_pages_finds_flaws() {
 fn text_from_a_run_never_becomes_markup() {
     let page = markup(&html(&hostile()));
     for start in ["<script", "</script", "<img", "onerror='", "onload=\"", "\u{202e}", "\0"] {
-        assert!(!page.contains(start), "{start:?} came through");
+        assert!(!page.contains(start), "{start:?} was not escaped");
     }
-    assert!(page.contains("&lt;script&gt;alert(1)&lt;/script&gt;"), "the text is shown as it is");
+    assert!(page.contains("&lt;script&gt;alert(1)&lt;/script&gt;"), "the text is shown verbatim");
 }
 
 #[test]
-fn an_outcome_without_anything_is_a_page_all_the_same() {
+fn an_empty_outcome_renders_a_complete_page() {
     let page = html(&Outcome::default());
     assert!(page.starts_with("<!doctype html>") && page.ends_with("</html>\n"));
-    for said in [
+    for expected in [
         "BROKEN",
         "No invariant is named.",
         "No region was lost",
         "none in this run",
         "The timeline is empty",
     ] {
-        assert!(page.contains(said), "{said:?} is missing");
+        assert!(page.contains(expected), "{expected:?} is missing");
     }
 }
 
 #[test]
-fn a_page_loads_nothing_from_anywhere() {
+fn a_page_loads_no_external_resources() {
     for (name, outcome) in samples() {
         let page = html(&outcome);
         let page = page.replace(HOSTILE, "");
@@ -286,15 +287,16 @@ fn a_page_loads_nothing_from_anywhere() {
         ] {
             assert!(!page.contains(loads), "{loads} in {name}");
         }
-        assert!(page.contains("default-src 'none'"), "and may not, in {name}");
+        assert!(page.contains("default-src 'none'"), "no content security policy in {name}");
     }
 }
 
 #[test]
-fn every_figure_of_an_incident_is_shown_to_the_millisecond() {
+fn incident_times_are_shown_to_the_millisecond() {
     let page = html(&rehearsed());
-    let (_, after) = page.split_once("<table class=\"incidents\">").expect("there is the table");
-    let (table, _) = after.split_once("</table>").expect("it ends");
+    let (_, after) =
+        page.split_once("<table class=\"incidents\">").expect("the page has the table");
+    let (table, _) = after.split_once("</table>").expect("the table is closed");
     let figures = [
         "10.007 s",
         "15.011 s",
@@ -314,7 +316,7 @@ fn every_figure_of_an_incident_is_shown_to_the_millisecond() {
 }
 
 #[test]
-fn what_never_came_is_said_and_not_left_blank() {
+fn missing_recovery_times_are_shown_as_never() {
     let mut outcome = rehearsed();
     let class = ClassIncident { pause_ms: None, rto_ms: None, ..class("multi-region", [0; 5]) };
     let never = Incident {
@@ -331,18 +333,24 @@ fn what_never_came_is_said_and_not_left_blank() {
 }
 
 #[test]
-fn a_broken_run_says_what_broke_first_and_what_happened_just_before() {
+fn a_failed_run_shows_its_first_violation_and_the_preceding_events() {
     let page = html(&broken());
     assert!(page.contains("First broken: lost, at 20.250 s; 1 later finding below."));
-    assert!(page.contains("broken: lost</text>"), "the time axis shows the moment");
-    let (_, after) = page.split_once("Just before").expect("there is the part");
-    let (before, _) = after.split_once("</table>").expect("it holds a table");
-    assert!(before.contains("step 40.") && before.contains("step 26."), "the last fifteen");
-    assert!(!before.contains("step 41.") && !before.contains("step 25."), "and no others");
+    assert!(page.contains("broken: lost</text>"), "the time axis marks the violation");
+    let (_, after) = page.split_once("Just before").expect("the page has the section");
+    let (before, _) = after.split_once("</table>").expect("the section has a table");
+    assert!(
+        before.contains("step 40.") && before.contains("step 26."),
+        "the last fifteen events are shown"
+    );
+    assert!(
+        !before.contains("step 41.") && !before.contains("step 25."),
+        "no other events are shown"
+    );
 }
 
 #[test]
-fn the_command_shows_the_same_run_again() {
+fn the_page_shows_the_replay_command() {
     let mut outcome = rehearsed();
     assert!(html(&outcome).contains("<code>hearth sim run region-loss --seed 42</code>"));
     outcome.scenario = "drawn-42".into();
@@ -355,8 +363,8 @@ fn the_command_shows_the_same_run_again() {
 }
 
 #[test]
-fn no_drawing_has_a_number_that_is_none() {
-    assert_eq!([f64::NAN, f64::INFINITY, -0.01].map(place), ["0", "0", "0"]);
+fn drawings_contain_only_finite_numbers() {
+    assert_eq!([f64::NAN, f64::INFINITY, -0.01].map(coord), ["0", "0", "0"]);
     for (name, outcome) in samples() {
         let page = markup(&html(&outcome));
         for number in ["NaN", "inf\"", "inf ", "=\"-inf"] {
@@ -366,31 +374,31 @@ fn no_drawing_has_a_number_that_is_none() {
 }
 
 #[test]
-fn a_long_run_stays_a_page_that_opens() {
+fn the_page_size_is_bounded_for_a_long_run() {
     let page = html(&odd());
     assert!(page.len() < 2_000_000, "{} bytes", page.len());
     assert!(page.contains("The last 1\u{202f}000 of 30\u{202f}000 entries"));
 }
 
 #[test]
-fn the_map_marks_what_the_faults_concerned_and_nothing_else() {
+fn the_map_highlights_only_affected_regions_and_links() {
     let page = html(&rehearsed());
     assert_eq!(
         page.matches("class=\"region is-hit\"").count(),
         1,
-        "a cut link does not concern its ends"
+        "a cut link does not highlight its regions"
     );
     assert_eq!(page.matches("class=\"link is-hit\"").count(), 1);
-    assert!(page.contains("data-spans=\"10007-25018\""), "and says when");
+    assert!(page.contains("data-spans=\"10007-25018\""), "the highlight has its time span");
 }
 
 #[test]
-fn json_is_one_line_with_every_field_in_the_order_of_the_outcome() {
+fn json_is_one_line_with_fields_in_declaration_order() {
     let mut outcome = rehearsed();
     outcome.seconds[0].p50_ms = f64::NAN;
     let line = json(&outcome);
     assert!(!line.contains('\n') && line.starts_with("{\"scenario\":\"region-loss\",\"about\":"));
-    let value: serde_json::Value = serde_json::from_str(&line).expect("it is JSON");
+    let value: serde_json::Value = serde_json::from_str(&line).expect("the line is valid JSON");
     assert_eq!(value["incidents"][0]["classes"][1]["rto_ms"], 15_344);
-    assert!(value["seconds"][0]["p50_ms"].is_null(), "not a number is null");
+    assert!(value["seconds"][0]["p50_ms"].is_null(), "NaN is serialized as null");
 }

@@ -1,11 +1,11 @@
-//! Words and numbers on the page.
+//! Formats text and numbers for the report.
 
 use std::fmt::{self, Display, Formatter, Write as _};
 
-/// Stands for a value that does not exist; each place where it may occur says why.
+/// Placeholder for a missing value. The page explains its meaning wherever it can occur.
 pub(super) const NOTHING: &str = "–";
 
-/// Text from data, as it may stand in HTML content and in double-quoted attributes.
+/// Displays text escaped for HTML content and double-quoted attributes.
 pub(super) struct Escaped<'a>(pub(super) &'a str);
 
 impl Display for Escaped<'_> {
@@ -18,8 +18,8 @@ impl Display for Escaped<'_> {
                 '"' => out.write_str("&quot;")?,
                 '\'' => out.write_str("&#39;")?,
                 '\n' | '\t' => out.write_char(' ')?,
-                // Controls are not allowed in HTML; direction marks could make a line read as
-                // something else.
+                // HTML does not allow control characters, and bidirectional marks could be used to
+                // disguise text.
                 c if c.is_control() || is_direction_mark(c) => out.write_char('\u{fffd}')?,
                 c => out.write_char(c)?,
             }
@@ -32,7 +32,8 @@ fn is_direction_mark(character: char) -> bool {
     matches!(character, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// The first `chars_max` characters, with an ellipsis when some were left out. Not escaped.
+/// Truncates text to `chars_max` characters, ending with an ellipsis if it was longer. The result
+/// is not escaped.
 pub(super) fn shortened(words: &str, chars_max: usize) -> String {
     if words.chars().count() <= chars_max {
         return words.to_owned();
@@ -43,7 +44,7 @@ pub(super) fn shortened(words: &str, chars_max: usize) -> String {
     short
 }
 
-/// A length of time, to about three digits: `850 ms`, `3.25 s`, `12 min 5 s`.
+/// Formats a duration to about three digits: `850 ms`, `3.25 s`, `12 min 5 s`.
 pub(super) fn span(ms: u64) -> String {
     match ms {
         0..1_000 => format!("{ms} ms"),
@@ -54,34 +55,33 @@ pub(super) fn span(ms: u64) -> String {
     }
 }
 
-/// The same for a measured figure; [`NOTHING`] when it is no number.
+/// Formats a fractional duration like [`span`]. Returns [`NOTHING`] if it is not finite.
 pub(super) fn span_f64(ms: f64) -> String {
     match ms {
         ms if !ms.is_finite() => NOTHING.to_owned(),
         ms if ms.abs() < 100.0 => format!("{} ms", trimmed(ms, 1)),
-        // The cast saturates, and a wait is never negative.
+        // The cast saturates, and a latency is never negative.
         ms => span(ms.round() as u64),
     }
 }
 
-/// A length of time to the millisecond, for figures that are held against a promise: `850 ms`,
+/// Formats a duration to the millisecond, for values that are compared with an objective: `850 ms`,
 /// `3.421 s`.
 pub(super) fn exact(ms: u64) -> String {
     if ms < 1_000 { format!("{ms} ms") } else { moment(ms) }
 }
 
-/// A length of time that may never have ended.
+/// Formats a duration, or returns `otherwise` if there is none.
 pub(super) fn span_or(ms: Option<u64>, otherwise: &str) -> String {
     ms.map_or_else(|| otherwise.to_owned(), span)
 }
 
-/// A moment of the run, in seconds with three decimals, so that moments line up and compare: `5.000
-/// s`.
+/// Formats a time in seconds with three decimals, so that times align in a column: `5.000 s`.
 pub(super) fn moment(ms: u64) -> String {
     format!("{}.{:03} s", grouped(ms / 1_000), ms % 1_000)
 }
 
-/// A count with thin spaces between groups of three digits.
+/// Formats a count with thin spaces between groups of three digits.
 pub(super) fn grouped(count: u64) -> String {
     let digits = count.to_string();
     let mut out = String::with_capacity(digits.len() * 2);
@@ -94,14 +94,14 @@ pub(super) fn grouped(count: u64) -> String {
     out
 }
 
-/// `1 message`, `12 messages`.
+/// Formats a count with a noun: `1 message`, `12 messages`.
 pub(super) fn counted(count: u64, noun: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
     format!("{} {noun}{plural}", grouped(count))
 }
 
-/// A coordinate of a drawing; what is not finite becomes 0, so that no drawing can break.
-pub(super) fn place(value: f64) -> String {
+/// Formats an SVG coordinate. A non-finite value becomes 0, so that the drawing stays valid.
+pub(super) fn coord(value: f64) -> String {
     if value.is_finite() { trimmed(value, 1) } else { "0".to_owned() }
 }
 

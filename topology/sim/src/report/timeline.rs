@@ -1,12 +1,12 @@
-//! The timeline, folded: readers open it when the figures are not enough.
+//! The event timeline, which is collapsed by default.
 
 use super::text::{Escaped, grouped, moment};
 use crate::outcome::{Entry, Outcome};
 
-/// Browsers take thousands of rows, readers do not. The end is kept, as the run's own bound does.
+/// Maximum number of rows. The latest entries are kept, as in the run's own timeline.
 const ENTRIES_SHOWN_MAX: usize = 1_000;
 
-/// The last entries.
+/// Renders the latest entries of the timeline.
 pub(super) fn section(outcome: &Outcome) -> String {
     let left_out = outcome.timeline.len().saturating_sub(ENTRIES_SHOWN_MAX);
     let shown = &outcome.timeline[left_out..];
@@ -16,7 +16,7 @@ pub(super) fn section(outcome: &Outcome) -> String {
     let note = match left_out {
         0 => String::new(),
         _ => format!(
-            "<p class=\"quiet\">The last {} of {} entries; the JSON has all.</p>",
+            "<p class=\"quiet\">The last {} of {} entries. The JSON output has all of them.</p>",
             grouped(shown.len() as u64),
             grouped(outcome.timeline.len() as u64)
         ),
@@ -28,12 +28,13 @@ pub(super) fn section(outcome: &Outcome) -> String {
     )
 }
 
-/// Entries as rows.
+/// Renders entries as a table.
 pub(super) fn table(entries: &[Entry]) -> String {
     let rows: String = entries.iter().map(row).collect();
     format!(
-        "<div class=\"wide\"><table class=\"entries\"><thead><tr><th scope=\"col\" class=\"num\">At</th>\
-         <th scope=\"col\">Who</th><th scope=\"col\">What</th></tr></thead><tbody>{rows}</tbody></table></div>"
+        "<div class=\"wide\"><table class=\"entries\"><thead><tr><th scope=\"col\" \
+         class=\"num\">Time</th><th scope=\"col\">Source</th><th \
+         scope=\"col\">Event</th></tr></thead><tbody>{rows}</tbody></table></div>"
     )
 }
 

@@ -1,30 +1,30 @@
-//! Everything that was counted.
+//! The totals of a run.
 
 use super::text::grouped;
 use crate::outcome::Outcome;
 
-/// Totals, and the counts that must be 0.
+/// Renders the traffic totals and the error counts, which must be 0.
 pub(super) fn section(outcome: &Outcome) -> String {
     let counts = &outcome.counts;
     let traffic = [
         ("Messages sent", counts.sent),
         ("Acknowledged", counts.acked),
-        ("Sent again after their ack", counts.resent),
-        ("Member changes", counts.edits),
+        ("Resent after their ack", counts.resent),
+        ("Membership changes", counts.edits),
         ("Groups renamed", counts.agreed),
-        ("Messages changed", counts.amended),
-        ("Pages of history read", counts.reads),
-        ("Messages shown", counts.delivered),
-        ("Sessions that broke", counts.reconnects),
+        ("Edits, deletions and reactions", counts.amended),
+        ("History pages read", counts.reads),
+        ("Messages delivered to clients", counts.delivered),
+        ("Sessions lost", counts.reconnects),
         ("Takeovers", counts.takeovers),
         ("Recovered from a lost region", counts.recovered),
         ("Packets", counts.packets),
     ];
     let wrongs = [
-        ("Lost: acknowledged, not shown", counts.lost),
-        ("Duplicated: stored or shown twice", counts.duplicated),
-        ("Differing in order or content", counts.reordered),
-        ("Gaps: seqs not shown", counts.gaps),
+        ("Lost: acknowledged but not delivered", counts.lost),
+        ("Duplicated: stored or delivered twice", counts.duplicated),
+        ("Inconsistent order or content", counts.reordered),
+        ("Gaps: sequence numbers not delivered", counts.gaps),
     ];
     let fine: String = traffic.iter().map(|(name, count)| row(name, *count, "")).collect();
     let wrong: String =

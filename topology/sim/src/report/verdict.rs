@@ -1,20 +1,20 @@
-//! The first thing on the page: held or broken, how to see it again and, when broken, what and
-//! after what.
+//! The top of the page: the verdict, the replay command, and any violations with the events that
+//! preceded them.
 
 use super::text::{Escaped, NOTHING, counted, moment, span, span_or};
 use super::timeline;
-use crate::outcome::{Broken, ClassIncident, Outcome};
+use crate::outcome::{ClassIncident, Outcome, Violation};
 
 const BROKEN_SHOWN_MAX: usize = 10;
-/// So many lines before the first broken invariant usually hold its cause.
+/// Number of timeline entries shown before the first violation. They usually include its cause.
 const ENTRIES_BEFORE: usize = 15;
 
-/// The headline, the figures that everybody asks for, and what broke.
+/// Renders the headline, the key statistics and the violations.
 pub(super) fn section(outcome: &Outcome) -> String {
     format!("{}{}{}", headline(outcome), figures(outcome), broken(outcome))
 }
 
-/// The command that replays this run. Quoted for a shell when the scenario's name needs it.
+/// Returns the command that replays this run, with the scenario's name shell-quoted if necessary.
 pub(super) fn command(outcome: &Outcome) -> String {
     let Outcome { scenario, seed, .. } = outcome;
     if scenario.starts_with("drawn-") {
@@ -27,7 +27,7 @@ pub(super) fn command(outcome: &Outcome) -> String {
     format!("hearth sim run '{}' --seed {seed}", scenario.replace('\'', r"'\''"))
 }
 
-/// `HELD` or `BROKEN`.
+/// Returns `HELD` or `BROKEN`.
 pub(super) fn word(outcome: &Outcome) -> &'static str {
     if outcome.held { "HELD" } else { "BROKEN" }
 }
@@ -38,8 +38,7 @@ fn headline(outcome: &Outcome) -> String {
     } else {
         ("broken", "✕", first_broken(outcome))
     };
-    let name =
-        if outcome.scenario.is_empty() { "a scenario without a name" } else { &outcome.scenario };
+    let name = if outcome.scenario.is_empty() { "unnamed scenario" } else { &outcome.scenario };
     format!(
         "<header class=\"verdict {class}\"><p class=\"word\"><span aria-hidden=\"true\">{sign}</span> {}</p>\
          <div><h1>{}</h1><p class=\"about\">{}</p><p><strong>{}</strong></p></div></header>\
@@ -76,7 +75,7 @@ fn fact(name: &str, value: &str) -> String {
     )
 }
 
-/// Over all incidents the worst, so that one glance is enough when it is good.
+/// Renders the key statistics, each as the worst value over all incidents.
 fn figures(outcome: &Outcome) -> String {
     let mut tiles = String::new();
     if !outcome.incidents.is_empty() {
@@ -95,11 +94,11 @@ fn figures(outcome: &Outcome) -> String {
     let counts = &outcome.counts;
     let wrong = [counts.lost, counts.duplicated, counts.reordered, counts.gaps];
     tiles.push_str(&tile(
-        "Lost, doubled, reordered, gaps",
+        "Lost, duplicated, reordered, gaps",
         &wrong.map(|count| count.to_string()).join(" · "),
         "",
     ));
-    format!("<ul class=\"tiles\" aria-label=\"The worst of all incidents\">{tiles}</ul>")
+    format!("<ul class=\"tiles\" aria-label=\"Worst values over all incidents\">{tiles}</ul>")
 }
 
 fn tile(name: &str, value: &str, note: &str) -> String {
@@ -107,7 +106,7 @@ fn tile(name: &str, value: &str, note: &str) -> String {
     format!("<li><span>{name}{note}</span><b>{}</b></li>", Escaped(value))
 }
 
-/// The longest; none as soon as one never ended.
+/// Returns the longest duration, or `None` if any of them never ended.
 fn worst(mut spans: impl Iterator<Item = Option<u64>>) -> Option<u64> {
     spans.try_fold(0, |longest, span| Some(longest.max(span?)))
 }
@@ -116,7 +115,7 @@ fn classes(outcome: &Outcome) -> impl Iterator<Item = &ClassIncident> {
     outcome.incidents.iter().flat_map(|incident| &incident.classes)
 }
 
-/// In the order of their first appearance.
+/// Returns the durability classes of the incidents in order of first appearance.
 fn durabilities(outcome: &Outcome) -> Vec<&str> {
     let mut found: Vec<&str> = Vec::new();
     for class in classes(outcome) {
@@ -134,19 +133,20 @@ fn broken(outcome: &Outcome) -> String {
     let more = match left_out {
         0 => String::new(),
         _ => format!(
-            "<p class=\"quiet\">{} not shown; the JSON has all.</p>",
+            "<p class=\"quiet\">{} not shown. The JSON output has all of them.</p>",
             counted(left_out, "later finding")
         ),
     };
     format!(
-        "<section aria-labelledby=\"broken\"><h2 id=\"broken\">What broke</h2><div class=\"wide\"><table>\
-         <thead><tr><th scope=\"col\">Invariant</th><th scope=\"col\" class=\"num\">Noticed at</th>\
-         <th scope=\"col\">Found</th></tr></thead><tbody>{rows}</tbody></table></div>{more}{}</section>",
+        "<section aria-labelledby=\"broken\"><h2 id=\"broken\">Broken invariants</h2><div \
+         class=\"wide\"><table><thead><tr><th scope=\"col\">Invariant</th><th scope=\"col\" \
+         class=\"num\">Detected at</th><th \
+         scope=\"col\">Details</th></tr></thead><tbody>{rows}</tbody></table></div>{more}{}</section>",
         before(outcome, first)
     )
 }
 
-fn broken_row(broken: &Broken) -> String {
+fn broken_row(broken: &Violation) -> String {
     format!(
         "<tr><th scope=\"row\"><code>{}</code></th><td class=\"num\">{}</td><td class=\"words\">{}</td></tr>",
         Escaped(&broken.invariant),
@@ -155,7 +155,7 @@ fn broken_row(broken: &Broken) -> String {
     )
 }
 
-fn before(outcome: &Outcome, first: &Broken) -> String {
+fn before(outcome: &Outcome, first: &Violation) -> String {
     let end = outcome
         .timeline
         .iter()
@@ -165,7 +165,7 @@ fn before(outcome: &Outcome, first: &Broken) -> String {
     let heading = format!("<h3>Just before <code>{}</code></h3>", Escaped(&first.invariant));
     if entries.is_empty() {
         return format!(
-            "{heading}<p class=\"quiet\">{NOTHING} the timeline has nothing from before that moment.</p>"
+            "{heading}<p class=\"quiet\">{NOTHING} the timeline has no earlier events.</p>"
         );
     }
     format!("{heading}{}", timeline::table(entries))

@@ -1,5 +1,5 @@
-//! The clients of a run: they create the conversations, carry the load, and read all histories at
-//! the end.
+//! Drives the clients of a run, which create the conversations, generate the load and finally read
+//! all histories.
 
 use std::sync::Arc;
 
@@ -11,18 +11,18 @@ use super::{PRESENCE_TIMEOUT, READ_TIMEOUT, Run, SETTLE_TIMEOUT};
 use crate::observe::millis;
 use crate::workload::agreements;
 use crate::workload::amendments::amend;
-use crate::workload::operations::{Edits, Invitations, Reading};
+use crate::workload::operations::{Edits, Invitations, ReadProgress};
 use crate::workload::population::Population;
 use crate::workload::setup::Created;
 use crate::workload::watcher::Watcher;
-use crate::workload::writer::{Pace, Writer};
-use crate::workload::{Talk, operations, setup};
+use crate::workload::writer::{SendRate, Writer};
+use crate::workload::{SimConversation, operations, setup};
 
 impl Run<'_> {
     pub(super) fn create_conversations(
         &mut self,
         population: &Arc<Population>,
-    ) -> anyhow::Result<Vec<Talk>> {
+    ) -> anyhow::Result<Vec<SimConversation>> {
         let made = Created::default();
         let wanted = population.plans.len();
         for (region, workload) in self.workloads.clone() {
@@ -44,7 +44,9 @@ impl Run<'_> {
             counted.count() >= wanted
         })?;
         match made.so_far() {
-            (talks, errors) if errors.is_empty() && !talks.is_empty() => Ok(talks),
+            (conversations, errors) if errors.is_empty() && !conversations.is_empty() => {
+                Ok(conversations)
+            }
             (_, errors) => bail!("the conversations could not be created: {}", errors.join("; ")),
         }
     }
@@ -52,11 +54,11 @@ impl Run<'_> {
     pub(super) fn start_clients(
         &mut self,
         population: &Population,
-        talks: &[Talk],
+        conversations: &[SimConversation],
         invitations: &Invitations,
     ) {
         let load = &self.scenario.load;
-        let pace = Pace::of(load, population.residents.len());
+        let pace = SendRate::of(load, population.residents.len());
         let readers = population.residents.len() as f64;
         for who in &population.residents {
             let (Some(workload), seed) =
@@ -64,13 +66,13 @@ impl Run<'_> {
             else {
                 continue;
             };
-            let writer = Writer::new(workload.clone(), who.clone(), talks, pace, seed);
+            let writer = Writer::new(workload.clone(), who.clone(), conversations, pace, seed);
             self.spawn(who.region, writer.run());
             if load.reads_per_s > 0.0 {
                 let reads = operations::read(
                     workload.clone(),
                     who.clone(),
-                    talks.to_vec(),
+                    conversations.to_vec(),
                     load.reads_per_s / readers,
                     seed,
                 );
@@ -81,15 +83,17 @@ impl Run<'_> {
                 let seed = seed.rotate_left(2);
                 self.spawn(
                     who.region,
-                    amend(workload.clone(), who.clone(), talks.to_vec(), per_s, seed),
+                    amend(workload.clone(), who.clone(), conversations.to_vec(), per_s, seed),
                 );
             }
             let guest = population.guests.iter().find(|guest| guest.tenant == who.tenant);
-            let groups: Vec<_> =
-                talks.iter().filter(|talk| talk.is_group && talk.owner == who.user).collect();
+            let groups: Vec<_> = conversations
+                .iter()
+                .filter(|conversation| conversation.is_group && conversation.owner == who.user)
+                .collect();
             if let (Some(guest), true) = (guest, load.edits_per_s > 0.0 && !groups.is_empty()) {
                 let per_s = load.edits_per_s * groups.len() as f64 / f64::from(load.groups.max(1));
-                let groups: Vec<_> = groups.iter().map(|talk| talk.id).collect();
+                let groups: Vec<_> = groups.iter().map(|conversation| conversation.id).collect();
                 let agree = agreements::agree(
                     workload.clone(),
                     who.clone(),
@@ -118,38 +122,41 @@ impl Run<'_> {
                 let residents = population.residents.iter();
                 let users = residents.filter(|resident| resident.tenant == who.tenant);
                 let users = users.map(|resident| resident.user.to_string()).collect();
-                Watcher::new(workload, who.clone(), talks, users, seed)
+                Watcher::new(workload, who.clone(), conversations, users, seed)
             };
             self.spawn(who.region, watcher.run());
         }
     }
 
-    /// Everybody sees everybody as they are.
-    pub(super) fn see_presence(&mut self) -> anyhow::Result<()> {
-        if !self.poll_until(PRESENCE_TIMEOUT, |run| run.ledger.mistaken().is_empty())? {
-            let what = self.ledger.mistaken().join("; ");
-            self.ledger.broken("presence", millis(self.site.now()), what);
+    /// Waits until every watcher has the correct presence of every user, or records a violation.
+    pub(super) fn check_presence(&mut self) -> anyhow::Result<()> {
+        if !self.poll_until(PRESENCE_TIMEOUT, |run| run.ledger.presence_mismatches().is_empty())? {
+            let what = self.ledger.presence_mismatches().join("; ");
+            self.ledger.broken("presence", millis(self.cluster.now()), what);
         }
         Ok(())
     }
 
-    /// One member per region reads all histories.
+    /// Reads the full history of every conversation from each region.
     pub(super) fn read_all(
         &mut self,
         population: &Population,
-        talks: &[Talk],
+        conversations: &[SimConversation],
     ) -> anyhow::Result<()> {
-        let reading = Reading::default();
+        let reading = ReadProgress::default();
         let mut wanted = 0;
         for watcher in &population.watchers {
             let Some(workload) = self.workloads.get(&watcher.region).cloned() else { continue };
-            for talk in talks.iter().filter(|talk| talk.members.contains(&watcher.user)) {
+            for conversation in conversations
+                .iter()
+                .filter(|conversation| conversation.members.contains(&watcher.user))
+            {
                 let seed = self.rng.random();
                 wanted += 1;
                 let task = operations::read_all(
                     workload.clone(),
                     watcher.clone(),
-                    talk.clone(),
+                    conversation.clone(),
                     seed,
                     reading.clone(),
                 );
@@ -161,13 +168,13 @@ impl Run<'_> {
         let (_, errors) = reading.so_far();
         if !is_read || !errors.is_empty() {
             let what = format!("histories could not be read: {}", errors.join("; "));
-            self.ledger.broken("unreadable", millis(self.site.now()), what);
+            self.ledger.broken("unreadable", millis(self.cluster.now()), what);
         }
         Ok(())
     }
 
     fn spawn(&mut self, region: RegionId, task: impl Future<Output = ()> + Send + 'static) {
-        if let Some(handle) = self.site.clients(region).and_then(|machine| machine.handle()) {
+        if let Some(handle) = self.cluster.clients(region).and_then(|machine| machine.handle()) {
             handle.spawn(task);
         }
     }

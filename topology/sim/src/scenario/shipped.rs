@@ -1,11 +1,11 @@
-//! The scenarios that come with the program. Each teaches one kind of trouble; their files are
-//! worth reading.
+//! The built-in scenarios. Each demonstrates one kind of failure, which the comments in its file
+//! explain.
 
 use topology::World;
 
 use super::Scenario;
 
-/// Name and text, in the order in which to read them.
+/// The name and TOML text of each scenario, in the recommended reading order.
 pub const SHIPPED: [(&str, &str); 16] = [
     ("region-loss", include_str!("../../scenarios/region-loss.toml")),
     ("region-failover", include_str!("../../scenarios/region-failover.toml")),
@@ -28,15 +28,18 @@ pub const SHIPPED: [(&str, &str); 16] = [
     ("weather", include_str!("../../scenarios/weather.toml")),
 ];
 
-/// A scenario that comes with the program, by name.
+/// Returns the built-in scenario with this name.
 #[must_use]
 pub fn shipped(name: &str) -> Option<Scenario> {
     let (_, text) = SHIPPED.iter().find(|(shipped, _)| *shipped == name)?;
-    Some(Scenario::parse(text, &shipped_world).expect("a test reads every shipped scenario"))
+    Some(
+        Scenario::parse(text, &shipped_world)
+            .expect("the built-in scenarios are validated by a test"),
+    )
 }
 
 fn shipped_world(name: &str) -> Result<World, String> {
-    World::shipped(name).ok_or_else(|| "it is not shipped".to_owned())
+    World::shipped(name).ok_or_else(|| "not a built-in world".to_owned())
 }
 
 #[cfg(test)]
@@ -44,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_shipped_scenario_is_read_and_says_what_it_shows() {
+    fn every_built_in_scenario_parses_and_has_a_description() {
         for (name, text) in SHIPPED {
             let scenario = Scenario::parse(text, &shipped_world)
                 .unwrap_or_else(|errors| panic!("{name}:\n{errors}"));

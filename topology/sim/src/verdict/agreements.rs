@@ -1,5 +1,5 @@
-//! What the members of a group agreed on is in its log: each acknowledged name, and pins that follow
-//! from those before.
+//! Checks a group's settings in its log: every acknowledged name is present, and each list of pins
+//! follows from the previous one.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use wire::change::{Change, Event, Setting};
 
 use crate::workload::agreements::name;
 
-/// What is wrong with this log, given the renames that were acknowledged.
+/// Returns the violations in `log`, given the acknowledged renames.
 pub(super) fn check(log: &[Change], renamed: &BTreeSet<u32>) -> Vec<String> {
     let mut wrong = Vec::new();
     let (mut names, mut pins) = (BTreeSet::new(), Vec::new());
@@ -43,7 +43,7 @@ pub(super) fn check(log: &[Change], renamed: &BTreeSet<u32>) -> Vec<String> {
     let Some(Change { conversation, .. }) = log.first() else { return wrong };
     let last = renamed.iter().rev().find(|n| names.contains(&name(**n)));
     for n in renamed.iter().filter(|n| !names.contains(&name(**n))) {
-        // A name that was lost with its region stays lost when the group has a later one.
+        // A rename that was lost with its region is not recovered if the group has a later name.
         let is_overruled = conversation.shard.durability == Durability::Region
             && last.is_some_and(|last| last > n);
         if !is_overruled {

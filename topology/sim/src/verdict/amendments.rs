@@ -1,13 +1,13 @@
-//! Edits, deletions and reactions: whether each follows from those before, and what a log with them
-//! means to readers.
+//! Checks that edits, deletions and reactions are consistent, and computes their effect on what
+//! readers see.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use wire::change::{Change, Event};
 use wire::message::Message;
 
-/// The first change that does not follow from those before: of a message that was deleted, or with a
-/// wrong number of reactions.
+/// Describes the first inconsistent change: one that modifies a deleted message or has a wrong
+/// reaction count.
 pub(super) fn check(log: &[Change]) -> Option<String> {
     let mut deleted = BTreeSet::new();
     let mut reactors: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
@@ -46,7 +46,7 @@ pub(super) fn check(log: &[Change]) -> Option<String> {
     None
 }
 
-/// The log as readers see it: every message says what it says since its last revision.
+/// Returns the log as readers see it, with each message's content replaced by its latest revision.
 pub(super) fn as_read(mut log: Vec<Change>) -> Vec<Change> {
     let mut now: BTreeMap<u64, Message> = BTreeMap::new();
     for change in log.iter_mut().rev() {

@@ -1,6 +1,5 @@
-//! Compares the shard logs at the end with their projections: the log has no hole, each of its rows
-//! is on disk at the quorum of its class, and the projections say what the log says, no more and no
-//! less.
+//! Checks the shard logs at the end of a run: each log has no gaps, each row is on disk at the
+//! quorum of its durability class, and the projections match the log exactly.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,14 +13,14 @@ use wire::{ConversationId, Durability, ShardId};
 
 use super::{Logs, amendments};
 
-/// Rows of one shard that are read at once.
-const ROWS_AT_ONCE: usize = 4_096;
+/// Number of log rows per read.
+const ROWS_PER_READ: usize = 4_096;
 
-/// The rows that count, by shard.
+/// The valid frames of each shard.
 pub type Frames = BTreeMap<ShardId, Vec<LogFrame>>;
 
-/// The rows of a shard that count, in order: those that were trimmed, then the log as its home
-/// region's quorum reads it.
+/// Reads the valid frames of a shard in order: first the trimmed ones, then the log as read at
+/// quorum from the home region.
 pub(super) async fn read(
     replicas: Arc<Simulated>,
     shard: ShardId,
@@ -35,13 +34,13 @@ pub(super) async fn read(
         .filter_map(|row| LogFrame::from_row(&row).ok())
         .collect();
     loop {
-        let rows = store.read_log(shard, from, ROWS_AT_ONCE).await?;
+        let rows = store.read_log(shard, from, ROWS_PER_READ).await?;
         let owned = rows.iter().filter(|row| row.at.slot >= from && starts.owns(row.at));
         frames.extend(owned.filter_map(|row| LogFrame::from_row(row).ok()));
         match rows.last() {
-            // Several epochs may share a slot, so the slot is read again; known rows are dropped
+            // Several epochs may share a slot, so read the last slot again. Duplicates are removed
             // below.
-            Some(last) if rows.len() == ROWS_AT_ONCE && last.at.slot > from => from = last.at.slot,
+            Some(last) if rows.len() == ROWS_PER_READ && last.at.slot > from => from = last.at.slot,
             _ => break,
         }
     }
@@ -49,7 +48,7 @@ pub(super) async fn read(
     Ok(frames)
 }
 
-/// The broken invariants, by name.
+/// Returns the violations, each with the name of its invariant.
 pub(super) fn check(
     frames: &Frames,
     logs: &Logs,
@@ -57,7 +56,7 @@ pub(super) fn check(
     world: &World,
 ) -> Vec<(&'static str, String)> {
     let mut broken = Vec::new();
-    let mut told: BTreeMap<ConversationId, Vec<&Change>> = BTreeMap::new();
+    let mut logged: BTreeMap<ConversationId, Vec<&Change>> = BTreeMap::new();
     for (shard, frames) in frames {
         for (expected, frame) in frames.iter().enumerate() {
             if frame.slot.0 != expected as u64 {
@@ -82,27 +81,27 @@ pub(super) fn check(
             broken.push(("durable", what));
         }
         for change in frames.iter().flat_map(|frame| &frame.changes) {
-            told.entry(change.conversation).or_default().push(change);
+            logged.entry(change.conversation).or_default().push(change);
         }
     }
     for (id, projected) in logs {
-        let mut told: Vec<Change> =
-            told.remove(id).unwrap_or_default().into_iter().cloned().collect();
-        // It may have been in several shards.
-        told.sort_by_key(|change| change.ver);
-        broken.extend(amendments::check(&told).map(|what| ("amended", what)));
-        let told = amendments::as_read(told);
-        let differs = told.iter().zip(projected).find(|(told, projected)| told != projected);
-        if let Some((told, projected)) = differs {
+        let mut logged: Vec<Change> =
+            logged.remove(id).unwrap_or_default().into_iter().cloned().collect();
+        // The conversation may have moved between shards.
+        logged.sort_by_key(|change| change.ver);
+        broken.extend(amendments::check(&logged).map(|what| ("amended", what)));
+        let logged = amendments::as_read(logged);
+        let differs = logged.iter().zip(projected).find(|(logged, projected)| logged != projected);
+        if let Some((logged, projected)) = differs {
             let what = format!(
                 "the log says ver {} of {id} at epoch {}, the projections ver {} at epoch {}, and not the same",
-                told.ver, told.epoch.0, projected.ver, projected.epoch.0
+                logged.ver, logged.epoch.0, projected.ver, projected.epoch.0
             );
             broken.push(("projected", what));
-        } else if told.len() != projected.len() {
+        } else if logged.len() != projected.len() {
             let what = format!(
                 "{id} has {} changes in the log and {} in the projections",
-                told.len(),
+                logged.len(),
                 projected.len()
             );
             broken.push(("projected", what));

@@ -1,4 +1,4 @@
-//! From the evidence of a run to the figures of its [`Outcome`].
+//! Computes the statistics of an [`Outcome`] from the data of a run.
 
 use std::time::Duration;
 
@@ -9,29 +9,33 @@ use wire::{Durability, RegionId};
 use super::Evidence;
 use crate::fault::Fault;
 use crate::hooks;
-use crate::ledger::Sent;
-use crate::observe::{Absence, Promise, millis};
+use crate::ledger::SendRecord;
+use crate::observe::{DurabilityScope, RegionOutage, millis};
 use crate::outcome::{
-    Broken, ClassIncident, Counts, FaultSpan, Incident, Latency, LinkFacts, Outcome, RegionClients,
-    RegionFacts, Second,
+    ClassIncident, Counts, FaultSpan, Incident, Latency, LinkInfo, Outcome, RegionClients,
+    RegionInfo, Second, Violation,
 };
 
-/// Longest distinguished wait, milliseconds.
+/// Upper bound of the latency histogram in milliseconds.
 const WAIT_MAX_MS: u64 = 3_600_000;
 
-/// Everything an operator asks.
-pub(super) fn outcome(evidence: &Evidence<'_>, broken: Vec<Broken>, mut counts: Counts) -> Outcome {
+/// Builds the outcome of a run.
+pub(super) fn outcome(
+    evidence: &Evidence<'_>,
+    broken: Vec<Violation>,
+    mut counts: Counts,
+) -> Outcome {
     let scenario = evidence.scenario;
     let sends = evidence.ledger.sends();
-    counts.packets = evidence.site.fabric.sent();
+    counts.packets = evidence.cluster.fabric.sent();
     counts.takeovers = evidence.observer.takeovers;
     Outcome {
         scenario: scenario.name.clone(),
         about: scenario.about.clone(),
         world: scenario.world.name.clone(),
         seed: evidence.seed,
-        hash: format!("{:016x}", evidence.site.fabric.digest()),
-        virtual_ms: millis(evidence.site.now()),
+        hash: format!("{:016x}", evidence.cluster.fabric.digest()),
+        virtual_ms: millis(evidence.cluster.now()),
         cpu_ms: millis(hooks::thread_cpu_time()),
         held: broken.is_empty(),
         broken,
@@ -44,9 +48,9 @@ pub(super) fn outcome(evidence: &Evidence<'_>, broken: Vec<Broken>, mut counts: 
             .collect(),
         incidents: evidence
             .observer
-            .absences
+            .outages
             .iter()
-            .map(|absence| incident(evidence, absence, &sends))
+            .map(|outage| incident(evidence, outage, &sends))
             .collect(),
         clients: clients(evidence, &sends),
         seconds: seconds(evidence, &sends),
@@ -55,9 +59,9 @@ pub(super) fn outcome(evidence: &Evidence<'_>, broken: Vec<Broken>, mut counts: 
     }
 }
 
-fn regions(evidence: &Evidence<'_>) -> Vec<RegionFacts> {
+fn regions(evidence: &Evidence<'_>) -> Vec<RegionInfo> {
     let world = &evidence.scenario.world;
-    let facts = world.regions.iter().map(|region| RegionFacts {
+    let facts = world.regions.iter().map(|region| RegionInfo {
         name: region.name.clone(),
         lat: region.lat,
         lon: region.lon,
@@ -68,13 +72,13 @@ fn regions(evidence: &Evidence<'_>) -> Vec<RegionFacts> {
     facts.collect()
 }
 
-fn links(evidence: &Evidence<'_>) -> Vec<LinkFacts> {
+fn links(evidence: &Evidence<'_>) -> Vec<LinkInfo> {
     let world = &evidence.scenario.world;
     let mut links = Vec::new();
     for (n, a) in world.regions.iter().enumerate() {
         for b in &world.regions[n + 1..] {
             let delay_ms = world.delay(a.id, b.id).as_secs_f64() * 1_000.0;
-            links.push(LinkFacts { a: a.name.clone(), b: b.name.clone(), delay_ms });
+            links.push(LinkInfo { a: a.name.clone(), b: b.name.clone(), delay_ms });
         }
     }
     links
@@ -91,65 +95,66 @@ fn span(evidence: &Evidence<'_>, fault: &Fault, from: Duration, to: Duration) ->
     }
 }
 
-fn incident(evidence: &Evidence<'_>, absence: &Absence, sends: &[Sent]) -> Incident {
+fn incident(evidence: &Evidence<'_>, outage: &RegionOutage, sends: &[SendRecord]) -> Incident {
     let world = &evidence.scenario.world;
-    let since = |at: u64| at.saturating_sub(absence.from_ms);
-    let homed = world.shards_homed_in(absence.region);
-    let mut promises: Vec<Promise> =
+    let since = |at: u64| at.saturating_sub(outage.from_ms);
+    let homed = world.shards_homed_in(outage.region);
+    let mut promises: Vec<DurabilityScope> =
         homed.iter().map(|shard| (shard.durability, shard.zone)).collect();
     promises.sort_by_key(|(class, zone)| (*class == Durability::Region, *zone));
     promises.dedup();
     Incident {
-        region: world.region_name(absence.region),
-        kind: if absence.is_drain { "drained" } else { "lost" }.into(),
-        from_ms: absence.from_ms.saturating_sub(evidence.origin_ms),
-        to_ms: absence.to_ms.map(|at| at.saturating_sub(evidence.origin_ms)),
-        detection_ms: absence.noticed_ms.map(since),
-        takeover_ms: absence
+        region: world.region_name(outage.region),
+        kind: if outage.is_drain { "drained" } else { "lost" }.into(),
+        from_ms: outage.from_ms.saturating_sub(evidence.origin_ms),
+        to_ms: outage.to_ms.map(|at| at.saturating_sub(evidence.origin_ms)),
+        detection_ms: outage.noticed_ms.map(since),
+        takeover_ms: outage
             .served_ms
-            .map(|at| at.saturating_sub(absence.noticed_ms.unwrap_or(absence.from_ms))),
+            .map(|at| at.saturating_sub(outage.noticed_ms.unwrap_or(outage.from_ms))),
         classes: promises
             .into_iter()
-            .map(|promise| class_incident(world, absence, promise, sends))
+            .map(|scope| class_incident(world, outage, scope, sends))
             .collect(),
     }
 }
 
 fn class_incident(
     world: &World,
-    absence: &Absence,
-    promise: Promise,
-    sends: &[Sent],
+    outage: &RegionOutage,
+    scope: DurabilityScope,
+    sends: &[SendRecord],
 ) -> ClassIncident {
-    let home = |sent: &&Sent| {
+    let home = |sent: &&SendRecord| {
         let shard = sent.conversation.shard;
-        shard.home == absence.region && (shard.durability, shard.zone) == promise
+        shard.home == outage.region && (shard.durability, shard.zone) == scope
     };
-    let ours: Vec<&Sent> = sends.iter().filter(home).collect();
-    let from = absence.from_ms;
-    // Sends on which the incident fell: under way when it began, or begun while it lasted.
-    let to = absence.to_ms.unwrap_or(u64::MAX);
-    let felt = ours
+    let ours: Vec<&SendRecord> = sends.iter().filter(home).collect();
+    let from = outage.from_ms;
+    // The affected sends were in flight when the incident began or were started during it.
+    let to = outage.to_ms.unwrap_or(u64::MAX);
+    let affected = ours
         .iter()
         .filter(|sent| sent.sent_ms <= to && sent.acked_ms.is_none_or(|acked| acked >= from));
-    let waits = felt.clone().filter_map(|sent| Some(sent.acked_ms?.saturating_sub(sent.sent_ms)));
+    let waits =
+        affected.clone().filter_map(|sent| Some(sent.acked_ms?.saturating_sub(sent.sent_ms)));
     let after = ours.iter().filter(|sent| sent.sent_ms >= from).filter_map(|sent| sent.acked_ms);
-    let (at_risk, rpo_ms) = absence.at_risk.get(&promise).copied().unwrap_or_default();
+    let (at_risk, rpo_ms) = outage.at_risk.get(&scope).copied().unwrap_or_default();
     ClassIncident {
-        durability: match world.zone(promise.1).filter(|_| world.zones.len() > 1) {
-            Some(zone) => format!("{}, zone {}", promise.0, zone.name),
-            None => promise.0.to_string(),
+        durability: match world.zone(scope.1).filter(|_| world.zones.len() > 1) {
+            Some(zone) => format!("{}, zone {}", scope.0, zone.name),
+            None => scope.0.to_string(),
         },
         pause_ms: waits.max(),
-        backlog: most_at_once(felt.copied()),
+        backlog: peak_backlog(affected.copied()),
         at_risk,
         rpo_ms,
         rto_ms: after.min().map(|acked| acked.saturating_sub(from)),
     }
 }
 
-/// The most of these sends that waited at one moment.
-fn most_at_once<'a>(sends: impl Iterator<Item = &'a Sent>) -> u64 {
+/// Returns the peak number of these sends that were unacknowledged at the same time.
+fn peak_backlog<'a>(sends: impl Iterator<Item = &'a SendRecord>) -> u64 {
     let mut turns: Vec<(u64, i64)> = Vec::new();
     for sent in sends {
         turns.push((sent.sent_ms, 1));
@@ -164,12 +169,12 @@ fn most_at_once<'a>(sends: impl Iterator<Item = &'a Sent>) -> u64 {
     most.unsigned_abs()
 }
 
-fn clients(evidence: &Evidence<'_>, sends: &[Sent]) -> Vec<RegionClients> {
+fn clients(evidence: &Evidence<'_>, sends: &[SendRecord]) -> Vec<RegionClients> {
     let first = evidence.spans.iter().map(|(_, from, _)| millis(*from)).min().unwrap_or(u64::MAX);
     let last = evidence.spans.iter().map(|(_, _, to)| millis(*to)).max().unwrap_or(u64::MAX);
     let reconnects = evidence.ledger.reconnects();
     let of_region = |region: RegionId| {
-        let ours: Vec<&Sent> = sends.iter().filter(|sent| sent.region == region).collect();
+        let ours: Vec<&SendRecord> = sends.iter().filter(|sent| sent.region == region).collect();
         let phase = |name: &str, is_in: &dyn Fn(u64) -> bool| {
             latency(name, ours.iter().filter(|sent| is_in(sent.sent_ms)).copied())
         };
@@ -187,11 +192,11 @@ fn clients(evidence: &Evidence<'_>, sends: &[Sent]) -> Vec<RegionClients> {
     evidence.scenario.world.regions.iter().map(|region| of_region(region.id)).collect()
 }
 
-fn wait_ms(sent: &Sent) -> Option<u64> {
+fn wait_ms(sent: &SendRecord) -> Option<u64> {
     Some(sent.acked_ms?.saturating_sub(sent.sent_ms))
 }
 
-fn latency<'a>(phase: &str, sends: impl Iterator<Item = &'a Sent>) -> Latency {
+fn latency<'a>(phase: &str, sends: impl Iterator<Item = &'a SendRecord>) -> Latency {
     let mut waits = histogram();
     sends.filter_map(wait_ms).for_each(|wait| waits.saturating_record(wait));
     Latency {
@@ -204,10 +209,11 @@ fn latency<'a>(phase: &str, sends: impl Iterator<Item = &'a Sent>) -> Latency {
 }
 
 fn histogram() -> Histogram<u64> {
-    Histogram::new_with_bounds(1, WAIT_MAX_MS, 3).expect("three digits are a precision")
+    Histogram::new_with_bounds(1, WAIT_MAX_MS, 3)
+        .expect("three significant digits are a valid precision")
 }
 
-fn seconds(evidence: &Evidence<'_>, sends: &[Sent]) -> Vec<Second> {
+fn seconds(evidence: &Evidence<'_>, sends: &[SendRecord]) -> Vec<Second> {
     let seconds = evidence.observer.waiting.iter().enumerate().map(|(n, waiting)| {
         let at_ms = n as u64 * 1_000;
         let within =

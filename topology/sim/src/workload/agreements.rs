@@ -1,4 +1,4 @@
-//! What the members of a group agree on: its owner gives it other names, and pins messages.
+//! A workload in which a group's owner renames the group and pins messages.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -11,19 +11,19 @@ use wire::ConversationId;
 use wire::client::http::ChangeSettings;
 
 use super::operations::pause;
-use super::population::Resident;
+use super::population::SimUser;
 use super::{Phase, Workload};
 
-/// The name that a group gets with its `n`-th rename.
+/// Returns the name that a group receives in its `n`-th rename.
 #[must_use]
 pub fn name(n: u32) -> String {
     format!("name {n}")
 }
 
-/// Renames groups and pins their first messages, at random. What is acknowledged is recorded.
+/// Renames groups and pins their early messages at random. Records the acknowledged renames.
 pub async fn agree(
     workload: Workload,
-    owner: Resident,
+    owner: SimUser,
     groups: Vec<ConversationId>,
     per_s: f64,
     seed: u64,
@@ -41,15 +41,16 @@ pub async fn agree(
             names[n] += 1;
             let rename = ChangeSettings { name: Some(name(names[n])), ..ChangeSettings::default() };
             let is_done = http.change_settings(group, &rename).await.is_ok();
-            // What comes after the load may be too late for the logs that are judged.
+            // A rename that completes after the load may be missing from the logs that the verdict
+            // reads.
             if is_done && *workload.phase.borrow() == Phase::Load {
                 workload.ledger.renamed(group, names[n]);
             }
         } else {
             let (seq, pinned) = (rng.random_range(1..20), rng.random_bool(0.7));
-            // There may be no such message yet. The verdict judges what the log has.
+            // The message may not exist yet. The verdict checks only the pins that are in the log.
             if let Err(error) = http.pin(group, seq, pinned).await {
-                tracing::debug!(%error, "a message was not pinned");
+                tracing::debug!(%error, "failed to pin a message");
             }
         }
     }

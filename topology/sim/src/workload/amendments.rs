@@ -1,5 +1,5 @@
-//! Members edit, delete and react to messages. Changes of one message meet: a deletion comes with an
-//! edit, and most reactions fall on the newest messages.
+//! A workload that edits, deletes and reacts to messages. It provokes races on the same message:
+//! each deletion is concurrent with an edit, and all changes target the newest messages.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -13,26 +13,35 @@ use wire::ClientMsgId;
 use wire::client::http::EditMessage;
 
 use super::operations::pause;
-use super::population::Resident;
-use super::{Phase, Talk, Workload, marker};
+use super::population::SimUser;
+use super::{Phase, SimConversation, Workload, marker};
 
-/// Changes fall on so many of the newest messages.
+/// Number of most recent messages from which the target is chosen.
 const NEWEST: u16 = 6;
 const REACTIONS: [&str; 2] = ["+1", "-1"];
 
-/// Changes random messages. Only what the log has of it is judged, so a refusal is no error.
-pub async fn amend(workload: Workload, who: Resident, talks: Vec<Talk>, per_s: f64, seed: u64) {
+/// Changes random messages. The verdict checks only the changes in the log, so a rejection is not
+/// an error.
+pub async fn amend(
+    workload: Workload,
+    who: SimUser,
+    conversations: Vec<SimConversation>,
+    per_s: f64,
+    seed: u64,
+) {
     let mut rng = SmallRng::seed_from_u64(seed);
     let turn = Arc::new(AtomicUsize::new(0));
     let http = Http::new(&workload.options(&who.tenant, &who.user, &turn, rng.random()));
-    let mine: Vec<Talk> =
-        talks.into_iter().filter(|talk| talk.members.contains(&who.user)).collect();
+    let mine: Vec<SimConversation> = conversations
+        .into_iter()
+        .filter(|conversation| conversation.members.contains(&who.user))
+        .collect();
     let marker = marker(&workload.world, &who.tenant);
     let mut named = 0;
     workload.wait_for(Phase::Load).await;
     while *workload.phase.borrow() == Phase::Load {
         sleep(pause(per_s, &mut rng)).await;
-        let Some(id) = mine.choose(&mut rng).map(|talk| talk.id) else { return };
+        let Some(id) = mine.choose(&mut rng).map(|conversation| conversation.id) else { return };
         let Ok(page) = http.history(id, None, None, NEWEST).await else { continue };
         let Some(message) = page.messages.choose(&mut rng) else { continue };
         let mut name = |what: &str| {
@@ -57,7 +66,7 @@ pub async fn amend(workload: Workload, who: Resident, talks: Vec<Talk>, per_s: f
         };
         match done {
             Ok(_) => workload.ledger.count(|counts| counts.amended += 1),
-            Err(error) => tracing::debug!(%error, "a message was not changed"),
+            Err(error) => tracing::debug!(%error, "failed to change a message"),
         }
     }
 }

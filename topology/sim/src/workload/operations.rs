@@ -1,14 +1,13 @@
-//! Operations beside sending: membership changes, reads of history, and the final read of all of
-//! it.
+//! Workloads other than sending: membership changes, history reads, and the final read of all
+//! histories.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use client::Http;
+use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -16,20 +15,20 @@ use tokio::time::sleep;
 use wire::client::http::{ChangeMembers, ReceiptsResponse};
 use wire::{ConversationId, UserId};
 
-use super::population::Resident;
-use super::{Phase, Talk, Workload};
+use super::population::SimUser;
+use super::{Phase, SimConversation, Workload};
 
-/// A group owner's membership changes.
+/// Options for a group owner's membership changes.
 pub struct Edits {
-    /// Changes a second.
+    /// Changes per second.
     pub per_s: f64,
-    /// Seed of the random choices.
+    /// Seed for the random choices.
     pub seed: u64,
-    /// The record of invitations.
+    /// The log in which invitations are recorded.
     pub invitations: Invitations,
 }
 
-/// Invitations of guests: user, conversation, virtual milliseconds.
+/// A log of guest invitations, each with the user, conversation and time in virtual milliseconds.
 #[derive(Clone, Debug, Default)]
 pub struct Invitations {
     inner: Arc<Mutex<Vec<(UserId, ConversationId, u64)>>>,
@@ -37,11 +36,11 @@ pub struct Invitations {
 
 impl Invitations {
     fn add(&self, user: &UserId, conversation: ConversationId, now_ms: u64) {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         inner.push((user.clone(), conversation, now_ms));
     }
 
-    /// Whether the user was invited within this time.
+    /// Returns whether the user was invited to the conversation within the time range.
     #[must_use]
     pub fn any(
         &self,
@@ -49,17 +48,17 @@ impl Invitations {
         conversation: ConversationId,
         within_ms: std::ops::RangeInclusive<u64>,
     ) -> bool {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let inner = self.inner.lock();
         inner
             .iter()
             .any(|(who, which, at)| (who, which) == (user, &conversation) && within_ms.contains(at))
     }
 }
 
-/// A group owner adds and removes the guest, at random.
+/// Adds the guest to the owner's groups and removes them again, at random.
 pub async fn edit(
     workload: Workload,
-    owner: Resident,
+    owner: SimUser,
     guest: UserId,
     groups: Vec<ConversationId>,
     edits: Edits,
@@ -89,14 +88,20 @@ pub async fn edit(
                 inside[n] = !inside[n];
                 workload.ledger.count(|counts| counts.edits += 1);
             }
-            // Retried later, unchanged: a change is all or nothing, and a repeated one is no error.
+            // The same change is retried later. This is safe because it is atomic and idempotent.
             Err(error) => tracing::debug!(%error, "membership change failed, retrying later"),
         }
     }
 }
 
-/// Reads a page of a random conversation, from the nearest edge that answers.
-pub async fn read(workload: Workload, who: Resident, talks: Vec<Talk>, per_s: f64, seed: u64) {
+/// Repeatedly reads a history page of a random conversation from the nearest available edge.
+pub async fn read(
+    workload: Workload,
+    who: SimUser,
+    conversations: Vec<SimConversation>,
+    per_s: f64,
+    seed: u64,
+) {
     let mut rng = SmallRng::seed_from_u64(seed);
     let http = Http::new(&workload.options(
         &who.tenant,
@@ -108,26 +113,31 @@ pub async fn read(workload: Workload, who: Resident, talks: Vec<Talk>, per_s: f6
     let mut n = 0;
     while *workload.phase.borrow() == Phase::Load {
         sleep(pause(per_s, &mut rng)).await;
-        let mine = |talk: &&Talk| talk.members.contains(&who.user);
-        let mine: Vec<&Talk> = talks.iter().filter(mine).collect();
-        let Some(talk) = mine.choose(&mut rng) else { return };
+        let mine = |conversation: &&SimConversation| conversation.members.contains(&who.user);
+        let mine: Vec<&SimConversation> = conversations.iter().filter(mine).collect();
+        let Some(conversation) = mine.choose(&mut rng) else { return };
         let after = rng.random_bool(0.5).then(|| rng.random_range(0..20));
         let limit = rng.random_range(1..50);
-        if let Ok(page) = http.history(talk.id, None, after, limit).await {
+        if let Ok(page) = http.history(conversation.id, None, after, limit).await {
             n += 1;
             workload.ledger.count(|counts| counts.reads += 1);
             for message in &page.messages {
                 workload.ledger.shown(
                     &format!("page {n} of {}", who.user),
-                    talk.id,
+                    conversation.id,
                     message,
                     workload.now_ms(),
                 );
             }
         }
-        if let Ok(receipts) = http.receipts(talk.id).await {
+        if let Ok(receipts) = http.receipts(conversation.id).await {
             let nothing = BTreeMap::new();
-            workload.ledger.read_up_to(talk.id, cursors(receipts), &nothing, workload.now_ms());
+            workload.ledger.read_up_to(
+                conversation.id,
+                cursors(receipts),
+                &nothing,
+                workload.now_ms(),
+            );
         }
     }
 }
@@ -142,44 +152,57 @@ pub(super) fn pause(per_s: f64, rng: &mut SmallRng) -> Duration {
         .min(Duration::from_secs(3_600))
 }
 
-/// Progress of the final read.
+/// Progress of the final read of all histories.
 #[derive(Clone, Debug, Default)]
-pub struct Reading {
+pub struct ReadProgress {
     inner: Arc<Mutex<(usize, Vec<String>)>>,
 }
 
-impl Reading {
-    /// Number of finished reads, and the errors.
+impl ReadProgress {
+    /// Returns the number of finished reads and their errors.
     #[must_use]
     pub fn so_far(&self) -> (usize, Vec<String>) {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.inner.lock().clone()
     }
 }
 
-/// Reads all of a conversation from one region's edges, and is counted as an observer who must see
-/// everything.
-pub async fn read_all(workload: Workload, who: Resident, talk: Talk, seed: u64, reading: Reading) {
+/// Reads a conversation's full history from one region's edges, as an observer that must receive
+/// every message.
+pub async fn read_all(
+    workload: Workload,
+    who: SimUser,
+    conversation: SimConversation,
+    seed: u64,
+    reading: ReadProgress,
+) {
     let options = workload.options(&who.tenant, &who.user, &Arc::new(AtomicUsize::new(0)), seed);
     let observer = format!("the history as {} reads it", who.user);
-    workload.ledger.watches(&observer, talk.id);
+    workload.ledger.watches(&observer, conversation.id);
     let http = Http::new(&options);
-    // What others are shown meanwhile may be newer than an answer that comes from far away.
-    let before = workload.ledger.shown_as_read(talk.id);
-    let (read, receipts) = (http.history_after(talk.id, 0).await, http.receipts(talk.id).await);
-    let mut inner = reading.inner.lock().unwrap_or_else(PoisonError::into_inner);
+    // Snapshot the cursors first, because other clients may see newer ones while a slow response is
+    // in flight.
+    let before = workload.ledger.shown_as_read(conversation.id);
+    let (read, receipts) =
+        (http.history_after(conversation.id, 0).await, http.receipts(conversation.id).await);
+    let mut inner = reading.inner.lock();
     inner.0 += 1;
     match read {
         Ok(messages) => {
             for message in &messages {
-                workload.ledger.shown(&observer, talk.id, message, workload.now_ms());
+                workload.ledger.shown(&observer, conversation.id, message, workload.now_ms());
             }
         }
-        Err(error) => inner.1.push(format!("{observer}, {}: {error}", talk.id)),
+        Err(error) => inner.1.push(format!("{observer}, {}: {error}", conversation.id)),
     }
     match receipts {
         Ok(receipts) => {
-            workload.ledger.read_up_to(talk.id, cursors(receipts), &before, workload.now_ms());
+            workload.ledger.read_up_to(
+                conversation.id,
+                cursors(receipts),
+                &before,
+                workload.now_ms(),
+            );
         }
-        Err(error) => inner.1.push(format!("receipts of {}: {error}", talk.id)),
+        Err(error) => inner.1.push(format!("receipts of {}: {error}", conversation.id)),
     }
 }

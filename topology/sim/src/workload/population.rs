@@ -1,5 +1,5 @@
-//! The population: users spread over the regions of their tenant's zone, groups with homes in all
-//! of them, direct conversations across regions.
+//! Generates the population: users spread over the regions of their tenant's zone, groups with
+//! homes in all of those regions, and direct conversations across regions.
 
 use rand::Rng;
 use rand::seq::IndexedRandom as _;
@@ -10,53 +10,52 @@ use super::user;
 use crate::scenario::Load;
 
 #[derive(Clone, Debug)]
-pub struct Resident {
-    /// Their name.
+pub struct SimUser {
     pub user: UserId,
-    /// Their tenant.
     pub tenant: TenantId,
-    /// Their region.
+    /// The region from which the user connects.
     pub region: RegionId,
 }
 
-/// A conversation to be made.
+/// A conversation to create.
 #[derive(Clone, Debug)]
 pub enum Plan {
-    /// A group of all residents of a tenant.
+    /// A group of all writers of a tenant.
     Group {
         tenant: TenantId,
         name: String,
-        /// Its home region.
+        /// The group's home region.
         home: RegionId,
         durability: Durability,
         is_channel: bool,
     },
-    /// A direct conversation of two users.
+    /// A direct conversation between two users.
     Direct { tenant: TenantId, a: UserId, b: UserId },
 }
 
 /// All users and planned conversations.
 #[derive(Clone, Debug)]
 pub struct Population {
-    /// Users that send.
-    pub residents: Vec<Resident>,
-    /// Users that watch with an independent client, one per tenant and region.
-    pub watchers: Vec<Resident>,
+    /// Users that send messages.
+    pub residents: Vec<SimUser>,
+    /// Users that receive messages with a client that is independent of the SDK, one per tenant and
+    /// region.
+    pub watchers: Vec<SimUser>,
     /// Users that join and leave groups, one per tenant.
-    pub guests: Vec<Resident>,
+    pub guests: Vec<SimUser>,
     /// The conversations to create.
     pub plans: Vec<Plan>,
 }
 
 impl Population {
-    /// For this load in this world.
+    /// Generates a population for `load` in `world`.
     #[must_use]
     pub fn draw(world: &World, load: &Load, rng: &mut impl Rng) -> Self {
         let residents = residents(world, load.clients);
-        let mut watchers: Vec<Resident> = Vec::new();
-        let mut guests: Vec<Resident> = Vec::new();
-        for Resident { tenant, region, .. } in &residents {
-            let named = |kind: &str| Resident {
+        let mut watchers: Vec<SimUser> = Vec::new();
+        let mut guests: Vec<SimUser> = Vec::new();
+        for SimUser { tenant, region, .. } in &residents {
+            let named = |kind: &str| SimUser {
                 user: user(&format!("{kind}-{tenant}-{}", region.0)),
                 tenant: tenant.clone(),
                 region: *region,
@@ -76,8 +75,9 @@ impl Population {
     }
 }
 
-/// This many in each region, of the tenants whose zone includes it, in turn.
-fn residents(world: &World, clients: u16) -> Vec<Resident> {
+/// Creates `clients` users per region, assigned round-robin to the tenants whose zone includes the
+/// region.
+fn residents(world: &World, clients: u16) -> Vec<SimUser> {
     let mut residents = Vec::new();
     for region in &world.regions {
         let local = world.tenants.iter().filter(|tenant| {
@@ -88,21 +88,20 @@ fn residents(world: &World, clients: u16) -> Vec<Resident> {
         let count = usize::from(clients).max(local.len());
         for (n, tenant) in local.iter().cycle().take(count.min(count * local.len())).enumerate() {
             let user = user(&format!("{}-{}", region.name, n + 1));
-            residents.push(Resident { user, tenant: (*tenant).clone(), region: region.id });
+            residents.push(SimUser { user, tenant: (*tenant).clone(), region: region.id });
         }
     }
     residents
 }
 
-fn plans(world: &World, load: &Load, residents: &[Resident], rng: &mut impl Rng) -> Vec<Plan> {
+fn plans(world: &World, load: &Load, residents: &[SimUser], rng: &mut impl Rng) -> Vec<Plan> {
     let mut plans = Vec::new();
     for n in 0..usize::from(load.groups) {
         let tenant = &world.tenants[n % world.tenants.len()];
         let Some(zone) = world.zone(tenant.zone) else { continue };
         let round = n / world.tenants.len();
         let home = zone.regions[round % zone.regions.len()];
-        // Every other group has the durability that is not the tenant's default, where the zone
-        // offers it.
+        // Every second group uses the tenant's non-default durability class, if the zone offers it.
         let other = match tenant.durability {
             Durability::Region => Durability::MultiRegion,
             Durability::MultiRegion => Durability::Region,
@@ -119,11 +118,11 @@ fn plans(world: &World, load: &Load, residents: &[Resident], rng: &mut impl Rng)
     }
     for n in 0..usize::from(load.directs) {
         let tenant = &world.tenants[n % world.tenants.len()].id;
-        let of_tenant: Vec<&Resident> =
+        let of_tenant: Vec<&SimUser> =
             residents.iter().filter(|resident| resident.tenant == *tenant).collect();
         let Some(a) = of_tenant.choose(rng) else { continue };
-        let far: Vec<&&Resident> = of_tenant.iter().filter(|b| b.region != a.region).collect();
-        let near: Vec<&&Resident> = of_tenant.iter().filter(|b| b.user != a.user).collect();
+        let far: Vec<&&SimUser> = of_tenant.iter().filter(|b| b.region != a.region).collect();
+        let near: Vec<&&SimUser> = of_tenant.iter().filter(|b| b.user != a.user).collect();
         let Some(b) = far.choose(rng).or_else(|| near.choose(rng)) else { continue };
         plans.push(Plan::Direct { tenant: tenant.clone(), a: a.user.clone(), b: b.user.clone() });
     }

@@ -1,50 +1,51 @@
-//! Creates the conversations before the load: over HTTP, at each user's own edge.
+//! Creates the conversations before the load starts, over HTTP at each creator's nearest edge.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
 use client::Http;
+use parking_lot::Mutex;
 use wire::change::PostPolicy;
 use wire::client::http::{ChangeSettings, CreateGroup};
 use wire::{RegionId, TenantId, UserId};
 
 use super::population::{Plan, Population};
-use super::{Talk, Workload};
+use super::{SimConversation, Workload};
 
-/// The created conversations, and the errors.
+/// The conversations created so far, and any errors.
 #[derive(Clone, Default)]
 pub struct Created {
-    inner: Arc<Mutex<(Vec<Talk>, Vec<String>)>>,
+    inner: Arc<Mutex<(Vec<SimConversation>, Vec<String>)>>,
 }
 
 impl Created {
-    fn add(&self, made: anyhow::Result<Talk>) {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+    fn add(&self, made: anyhow::Result<SimConversation>) {
+        let mut inner = self.inner.lock();
         match made {
-            Ok(talk) => inner.0.push(talk),
+            Ok(conversation) => inner.0.push(conversation),
             Err(error) => inner.1.push(format!("{error:#}")),
         }
     }
 
-    /// So far. In an order of their own: by id.
+    /// Returns the conversations created so far, sorted by ID, and the errors.
     #[must_use]
-    pub fn so_far(&self) -> (Vec<Talk>, Vec<String>) {
-        let (mut talks, errors) = self.inner.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        talks.sort_by_key(|talk| talk.id);
-        talks.dedup_by_key(|talk| talk.id);
-        (talks, errors)
+    pub fn so_far(&self) -> (Vec<SimConversation>, Vec<String>) {
+        let (mut conversations, errors) = self.inner.lock().clone();
+        conversations.sort_by_key(|conversation| conversation.id);
+        conversations.dedup_by_key(|conversation| conversation.id);
+        (conversations, errors)
     }
 
-    /// Number of finished plans.
+    /// Returns the number of creations that have succeeded or failed.
     #[must_use]
     pub fn count(&self) -> usize {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let inner = self.inner.lock();
         inner.0.len() + inner.1.len()
     }
 }
 
-/// The plans that somebody of this region makes.
+/// Returns the planned conversations whose creator is in `region`, each with that creator.
 #[must_use]
 pub fn planned_in(population: &Population, region: RegionId) -> Vec<(UserId, Plan)> {
     let maker = |plan: &Plan| match plan {
@@ -67,7 +68,7 @@ pub fn planned_in(population: &Population, region: RegionId) -> Vec<(UserId, Pla
     local.collect()
 }
 
-/// Makes one.
+/// Creates one conversation and records the result in `made`.
 pub async fn make(
     workload: Workload,
     population: Arc<Population>,
@@ -85,7 +86,7 @@ async fn one(
     maker: &UserId,
     plan: Plan,
     seed: u64,
-) -> anyhow::Result<Talk> {
+) -> anyhow::Result<SimConversation> {
     let http = |tenant: &TenantId| {
         Http::new(&workload.options(tenant, maker, &Arc::new(AtomicUsize::new(0)), seed))
     };
@@ -111,13 +112,13 @@ async fn one(
             let group = http(&tenant)
                 .create_group(&request)
                 .await
-                .with_context(|| format!("{name} of {tenant}"))?;
+                .with_context(|| format!("cannot create {name} of {tenant}"))?;
             if is_channel {
                 let open =
                     ChangeSettings { post_policy: Some(PostPolicy::All), ..Default::default() };
                 http(&tenant).change_settings(group.conversation_id, &open).await?;
             }
-            Ok(Talk {
+            Ok(SimConversation {
                 id: group.conversation_id,
                 tenant,
                 members,
@@ -127,8 +128,9 @@ async fn one(
         }
         Plan::Direct { tenant, a, b } => {
             let opened = http(&tenant).open_direct(b.as_str()).await;
-            let direct = opened.with_context(|| format!("a conversation of {a} and {b}"))?;
-            Ok(Talk {
+            let direct = opened
+                .with_context(|| format!("cannot open the direct conversation of {a} and {b}"))?;
+            Ok(SimConversation {
                 id: direct.conversation_id,
                 tenant,
                 members: vec![a, b],

@@ -1,7 +1,7 @@
-//! A watcher that shares no code with the SDK: plain frames over a plain WebSocket. So it sees an
-//! *edge's* mistakes that the SDK would repair. It takes the ticket of each session to the next
-//! edge. After the first `resume` or `sync` of a session the messages of a conversation arrive one
-//! by one, without a hole or a duplicate.
+//! A client that shares no code with the SDK and exchanges raw frames over a WebSocket. It
+//! therefore detects errors of an *edge* that the SDK would mask. When it reconnects, it resumes
+//! with the previous session's ticket. After the first `resume` or `sync` of a session, each
+//! conversation's messages must arrive in order, without gaps or duplicates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -24,46 +24,49 @@ use tokio_tungstenite::{WebSocketStream, client_async};
 use wire::client::event::{Envelope, Hello, MessagePayload, PresencePayload, SyncDonePayload};
 use wire::{ConversationId, Durability};
 
-use super::population::Resident;
-use super::{Talk, Workload, device};
+use super::population::SimUser;
+use super::{SimConversation, Workload, device};
 use crate::net::SimNet;
 
-/// For TCP, upgrade and `hello` together.
+/// Timeout for the TCP connection, the WebSocket upgrade and the `hello` together.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(4);
-/// Interval of pings; the watcher leaves an edge that is silent for three of them.
+/// Interval between pings. The watcher disconnects from an edge that is silent for three intervals.
 const PING_INTERVAL: Duration = Duration::from_secs(3);
-/// Messages that it reads again.
+/// Number of messages in each history page that the watcher reads.
 const PAGE: u16 = 5;
 
 pub struct Watcher {
     workload: Workload,
-    who: Resident,
+    who: SimUser,
     name: String,
-    /// A guest must not see everything; the verdict judges what they saw.
+    /// Whether this is a guest, who may see only some messages. The verdict checks which ones it
+    /// received.
     is_guest: bool,
     rng: SmallRng,
-    /// Per conversation: the epochs of the messages seen, from seq 1.
+    /// The epochs of the received messages of each conversation, starting at seq 1.
     seen: BTreeMap<ConversationId, Vec<u64>>,
-    /// Whose presence it watches.
+    /// The users whose presence this watcher subscribes to.
     users: Vec<String>,
-    /// Of the last session.
+    /// The resume ticket of the last session.
     ticket: Option<String>,
 }
 
 type Socket = WebSocketStream<Stream>;
 
 impl Watcher {
-    /// Sees every message of the user's conversations.
+    /// Creates a watcher that must receive every message of the user's conversations.
     #[must_use]
     pub fn new(
         workload: Workload,
-        who: Resident,
-        talks: &[Talk],
+        who: SimUser,
+        conversations: &[SimConversation],
         users: Vec<String>,
         seed: u64,
     ) -> Self {
-        let talks = talks.iter().filter(|talk| talk.members.contains(&who.user));
-        let seen: BTreeMap<_, _> = talks.map(|talk| (talk.id, Vec::new())).collect();
+        let conversations =
+            conversations.iter().filter(|conversation| conversation.members.contains(&who.user));
+        let seen: BTreeMap<_, _> =
+            conversations.map(|conversation| (conversation.id, Vec::new())).collect();
         let name = who.user.to_string();
         for conversation in seen.keys() {
             workload.ledger.watches(&name, *conversation);
@@ -72,9 +75,9 @@ impl Watcher {
         Self { workload, who, name, is_guest: false, rng, seen, users, ticket: None }
     }
 
-    /// Records each message that it is shown.
+    /// Creates a watcher for a guest, which only records the messages that it receives.
     #[must_use]
-    pub fn guest(workload: Workload, who: Resident, seed: u64) -> Self {
+    pub fn guest(workload: Workload, who: SimUser, seed: u64) -> Self {
         let name = who.user.to_string();
         Self {
             workload,
@@ -88,7 +91,7 @@ impl Watcher {
         }
     }
 
-    /// Watches for ever, from edge to edge.
+    /// Runs forever, moving to the next edge whenever a session fails.
     pub async fn run(mut self) {
         let mut at = 0;
         loop {
@@ -107,16 +110,21 @@ impl Watcher {
                 Ok(Err(why)) => why,
                 Err(_) => anyhow::anyhow!("no hello within {} s", DIAL_TIMEOUT.as_secs()),
             };
-            tracing::debug!(who = self.name, url, why = format!("{why:#}"), "no session");
+            tracing::debug!(
+                who = self.name,
+                url,
+                why = format!("{why:#}"),
+                "watcher has no session"
+            );
             at += 1;
             sleep(Duration::from_millis(self.rng.random_range(100..900))).await;
         }
     }
 
-    /// A session, and its ticket.
+    /// Opens a session and returns its socket and resume ticket.
     async fn dial(&self, url: &str) -> anyhow::Result<(Socket, String)> {
         let host: SocketAddr =
-            url.trim_start_matches("http://").parse().context("an edge's address")?;
+            url.trim_start_matches("http://").parse().context("invalid edge address")?;
         let tcp = SimNet.connect(host).await?;
         let mut request = format!("ws://{host}/v1/stream").into_client_request()?;
         let token = self.workload.token(&self.who.tenant, &self.who.user, &device());
@@ -124,7 +132,7 @@ impl Watcher {
         let (mut socket, _) = client_async(request, tcp).await?;
         let hello = frame(&mut socket).await?;
         if hello.kind != "hello" {
-            bail!("the first frame is {}", hello.kind);
+            bail!("expected hello as the first frame, got {}", hello.kind);
         }
         let Hello { resume, .. } = serde_json::from_value(hello.payload)?;
         Ok((socket, resume))
@@ -142,39 +150,40 @@ impl Watcher {
         self.sync(&mut socket, &session, last).await?;
         if !self.users.is_empty() {
             let users = self.users.iter().map(String::as_str);
-            self.workload.ledger.asks_after(&self.name, users);
+            self.workload.ledger.watches_presence(&self.name, users);
             let wanted = serde_json::json!({ "user_ids": self.users });
-            say(&mut socket, "presence.watch", wanted).await?;
+            send_frame(&mut socket, "presence.watch", wanted).await?;
         }
-        let mut heard = Instant::now();
+        let mut last_frame = Instant::now();
         let mut ping = tokio::time::interval(PING_INTERVAL);
         loop {
             tokio::select! {
                 frame = frame(&mut socket) => {
-                    heard = Instant::now();
+                    last_frame = Instant::now();
                     self.take(frame?, &mut session)?;
                 }
                 _ = ping.tick() => {
-                    if heard.elapsed() > 3 * PING_INTERVAL {
-                        bail!("silent for {} s", heard.elapsed().as_secs());
+                    if last_frame.elapsed() > 3 * PING_INTERVAL {
+                        bail!("silent for {} s", last_frame.elapsed().as_secs());
                     }
-                    say(&mut socket, "ping", serde_json::json!({})).await?;
+                    send_frame(&mut socket, "ping", serde_json::json!({})).await?;
                     if session.is_answered && !session.missing.is_empty() {
-                        // A home did not answer: ask for its conversations again.
+                        // A home region did not respond, so request its conversations again.
                         session.is_answered = false;
                         self.sync(&mut socket, &session, None).await?;
                     }
                     if session.missing.is_empty() {
-                        self.look_back(url);
+                        self.check_latest_page(url);
                     }
                 }
             }
         }
     }
 
-    /// Reads the newest messages of some conversation at the edge of this session: they are no fewer
-    /// than the session has seen. Single-region ones may have been lost since.
-    fn look_back(&mut self, url: &str) {
+    /// Reads the newest page of a random conversation from this session's edge, and checks that it
+    /// is not older than what the session has received. Skips single-region conversations, whose
+    /// messages may have been lost since.
+    fn check_latest_page(&mut self, url: &str) {
         let lasting = self.seen.iter().filter(|(id, seen)| {
             id.shard.durability == Durability::MultiRegion && !seen.is_empty()
         });
@@ -194,7 +203,8 @@ impl Watcher {
         });
     }
 
-    /// Asks for what is missing. With the ticket of another session, it takes that one's place.
+    /// Requests the missing messages. With a `ticket`, this resumes and replaces that earlier
+    /// session.
     async fn sync(
         &self,
         socket: &mut Socket,
@@ -202,7 +212,7 @@ impl Watcher {
         ticket: Option<String>,
     ) -> anyhow::Result<()> {
         let wanted = self.seen.iter().filter(|(id, _)| session.missing.contains(id));
-        // A single-region message may have been lost since: read all of them again.
+        // A failover may have lost single-region messages, so read all of them again.
         let after = |id: &ConversationId, seen: &[u64]| match id.shard.durability {
             Durability::Region => 0,
             Durability::MultiRegion => seen.len(),
@@ -212,9 +222,9 @@ impl Watcher {
         match ticket {
             Some(ticket) => {
                 let payload = serde_json::json!({ "ticket": ticket, "after": after });
-                say(socket, "resume", payload).await
+                send_frame(socket, "resume", payload).await
             }
-            None => say(socket, "sync", serde_json::json!({ "after": after })).await,
+            None => send_frame(socket, "sync", serde_json::json!({ "after": after })).await,
         }
     }
 
@@ -228,7 +238,7 @@ impl Watcher {
             "sync.done" => {
                 let done: SyncDonePayload = serde_json::from_value(frame.payload)?;
                 for (conversation, early) in session.end_sync(&done) {
-                    // The sync has delivered some of these already.
+                    // The sync has already delivered some of these messages.
                     for message in &early {
                         let is_new = self
                             .known(conversation, message.seq)
@@ -244,15 +254,15 @@ impl Watcher {
                 let now_ms = self.workload.now_ms();
                 self.workload.ledger.sees(&self.name, &user_id, state, now_ms);
             }
-            // The next look at the clock asks with a sync.
+            // The next ping interval sends a sync instead.
             "error" if frame.payload["code"] == "resume_invalid" => session.is_answered = true,
-            "goaway" => bail!("got a goaway"),
+            "goaway" => bail!("received a goaway"),
             _ => {}
         }
         Ok(())
     }
 
-    /// The epoch of the message seen at this seq.
+    /// Returns the epoch of the message received at `seq`.
     fn known(&self, conversation: ConversationId, seq: u64) -> Option<u64> {
         let at = usize::try_from(seq.checked_sub(1)?).ok()?;
         self.seen.get(&conversation)?.get(at).copied()
@@ -283,14 +293,13 @@ impl Watcher {
         let is_missing = session.missing.contains(&conversation);
         let forks = conversation.shard.durability == Durability::Region;
         match known {
-            // Something else stands there now, in place of what was lost and all that came after
-            // it.
+            // A newer message has replaced the one lost in a failover, and all that followed it.
             Some(known) if forks && message.epoch > known => {
                 seen.truncate(usize::try_from(message.seq - 1).unwrap_or(usize::MAX));
             }
             Some(_) if is_missing => return,
             None if message.seq == next => {}
-            // Live ones may come before the answer to the sync, and again with it.
+            // Live messages may arrive before the sync response, which then repeats them.
             _ if is_missing => {
                 return session.early.entry(conversation).or_default().push(message.clone());
             }
@@ -310,15 +319,17 @@ impl Watcher {
 
 #[derive(Default)]
 struct Session {
-    /// The last sync was answered.
+    /// Whether the last sync has received its response.
     is_answered: bool,
-    /// Conversations without a finished sync: until then live messages may precede missing ones.
+    /// Conversations whose sync has not finished. Their live messages may arrive before missing
+    /// ones.
     missing: BTreeSet<ConversationId>,
     early: BTreeMap<ConversationId, Vec<MessagePayload>>,
 }
 
 impl Session {
-    /// Early messages of synced conversations, in order and once each.
+    /// Finishes a sync. Returns the messages that arrived early for the synced conversations,
+    /// sorted and deduplicated.
     fn end_sync(
         &mut self,
         done: &SyncDonePayload,
@@ -346,10 +357,10 @@ async fn frame(socket: &mut Socket) -> anyhow::Result<Envelope<Value>> {
     }
 }
 
-async fn say(socket: &mut Socket, kind: &str, payload: Value) -> anyhow::Result<()> {
+async fn send_frame(socket: &mut Socket, kind: &str, payload: Value) -> anyhow::Result<()> {
     let frame = Envelope::new(kind, payload).to_json();
     timeout(DIAL_TIMEOUT, socket.send(Message::text(frame)))
         .await
-        .context("the edge does not read")??;
+        .context("timed out writing to the edge")??;
     Ok(())
 }

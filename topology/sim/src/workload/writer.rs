@@ -1,5 +1,6 @@
-//! A writer with the SDK. It keeps unacknowledged sends over its own restarts and resends them
-//! unchanged. Sometimes it resends an acknowledged message, like a client that lost the ack.
+//! A client that sends messages with the SDK. It keeps unacknowledged sends across its own restarts
+//! and resends them unchanged. It sometimes resends an acknowledged message, like a client that
+//! lost the ack.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
@@ -19,51 +20,52 @@ use wire::client::event::PresenceState;
 use wire::client::request::PresenceChoice;
 use wire::{ClientMsgId, ConversationId};
 
-use super::population::Resident;
-use super::{Phase, Talk, Workload, marker};
+use super::population::SimUser;
+use super::{Phase, SimConversation, Workload, marker};
 use crate::scenario::Load;
 
-/// Maximum unacknowledged messages of one writer.
+/// Maximum number of unacknowledged messages per writer.
 const UNACKED_MAX: usize = 30;
 
 pub struct Writer {
     workload: Workload,
-    who: Resident,
-    talks: Vec<Talk>,
-    pace: Pace,
+    who: SimUser,
+    conversations: Vec<SimConversation>,
+    pace: SendRate,
     rng: SmallRng,
     turn: Arc<AtomicUsize>,
-    said: u64,
-    /// Unacknowledged, in send order.
-    owed: VecDeque<Said>,
-    /// Acknowledged, to be resent at this time.
-    again: VecDeque<(Instant, Said)>,
+    sent_count: u64,
+    /// Unacknowledged messages in send order.
+    unacked: VecDeque<OutgoingMessage>,
+    /// Acknowledged messages, each with the time at which to resend it.
+    again: VecDeque<(Instant, OutgoingMessage)>,
     seen: BTreeMap<ConversationId, u64>,
-    moods: Moods,
+    presence: PresenceSchedule,
 }
 
-/// How a user wants to be seen, which changes now and then. Its choices are drawn apart, so that a
-/// seed sends the same messages with and without it.
-struct Moods {
+/// A user's chosen presence, which changes at random intervals. It uses a separate generator, so
+/// that it does not affect the messages that a seed sends.
+struct PresenceSchedule {
     rng: SmallRng,
     now: PresenceChoice,
-    /// None: at once.
+    /// Time of the next change, or `None` if it is due immediately.
     next: Option<Instant>,
 }
 
-impl Moods {
+impl PresenceSchedule {
     fn new(seed: u64) -> Self {
         Self { rng: SmallRng::seed_from_u64(!seed), now: PresenceChoice::Online, next: None }
     }
 
     fn change(&mut self) {
-        let moods = [
+        let presence = [
             PresenceChoice::Online,
             PresenceChoice::Away,
             PresenceChoice::Dnd,
             PresenceChoice::Invisible,
         ];
-        self.now = *moods.choose(&mut self.rng).expect("there are four");
+        self.now =
+            *presence.choose(&mut self.rng).expect("the list of presence choices is not empty");
         let lasts = Duration::from_millis(self.rng.random_range(500..6_000));
         self.next = Some(Instant::now() + lasts);
     }
@@ -78,19 +80,19 @@ impl Moods {
     }
 }
 
-/// A writer's pace.
+/// The rate and size of a writer's messages.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
-    /// Messages a second.
+pub struct SendRate {
+    /// Messages per second.
     pub messages_per_s: f64,
-    /// Share of messages that are resent after their ack.
+    /// Fraction of messages that are resent after their ack.
     pub resend: f64,
-    /// Approximate length of a message.
+    /// Approximate size of a message body in bytes.
     pub body_bytes: u16,
 }
 
-impl Pace {
-    /// One writer's share of a load.
+impl SendRate {
+    /// Divides `load` evenly among `clients` writers.
     #[must_use]
     pub fn of(load: &Load, clients: usize) -> Self {
         let messages_per_s = load.messages_per_s / clients.max(1) as f64;
@@ -99,47 +101,56 @@ impl Pace {
 }
 
 #[derive(Clone)]
-struct Said {
+struct OutgoingMessage {
     conversation: ConversationId,
     id: ClientMsgId,
     body: String,
 }
 
-type Answer = Pin<Box<dyn Future<Output = (Said, Result<Ack, SendError>)> + Send>>;
+type PendingAck = Pin<Box<dyn Future<Output = (OutgoingMessage, Result<Ack, SendError>)> + Send>>;
 
-/// Why one connection ended.
-enum End {
+/// The reason that a connection ended.
+enum ConnectionEnd {
     Flapped,
     Done,
 }
 
 impl Writer {
-    /// Writes in the conversations of which the user is a member.
+    /// Creates a writer for the conversations in which the user is a member.
     #[must_use]
-    pub fn new(workload: Workload, who: Resident, talks: &[Talk], pace: Pace, seed: u64) -> Self {
-        let talks: Vec<Talk> =
-            talks.iter().filter(|talk| talk.members.contains(&who.user)).cloned().collect();
-        for talk in &talks {
-            workload.ledger.watches(who.user.as_str(), talk.id);
+    pub fn new(
+        workload: Workload,
+        who: SimUser,
+        conversations: &[SimConversation],
+        pace: SendRate,
+        seed: u64,
+    ) -> Self {
+        let conversations: Vec<SimConversation> = conversations
+            .iter()
+            .filter(|conversation| conversation.members.contains(&who.user))
+            .cloned()
+            .collect();
+        for conversation in &conversations {
+            workload.ledger.watches(who.user.as_str(), conversation.id);
         }
-        let seen = talks.iter().map(|talk| (talk.id, 0)).collect();
-        let (rng, moods) = (SmallRng::seed_from_u64(seed), Moods::new(seed));
+        let seen = conversations.iter().map(|conversation| (conversation.id, 0)).collect();
+        let (rng, presence) = (SmallRng::seed_from_u64(seed), PresenceSchedule::new(seed));
         Self {
             workload,
             who,
-            talks,
+            conversations,
             pace,
             rng,
             turn: Arc::default(),
-            said: 0,
-            owed: VecDeque::new(),
+            sent_count: 0,
+            unacked: VecDeque::new(),
             again: VecDeque::new(),
             seen,
-            moods,
+            presence,
         }
     }
 
-    /// Runs until the run ends.
+    /// Sends messages until the run ends.
     pub async fn run(mut self) {
         loop {
             let options = self.workload.options(
@@ -152,8 +163,8 @@ impl Writer {
             let end = self.live(&client, events).await;
             client.close().await;
             match end {
-                End::Done => return,
-                End::Flapped => {
+                ConnectionEnd::Done => return,
+                ConnectionEnd::Flapped => {
                     self.turn.fetch_add(1, Ordering::Relaxed);
                     let away = Duration::from_millis(self.rng.random_range(50..1_500));
                     sleep(away).await;
@@ -162,17 +173,18 @@ impl Writer {
         }
     }
 
-    async fn live(&mut self, client: &Client, mut events: Events) -> End {
+    async fn live(&mut self, client: &Client, mut events: Events) -> ConnectionEnd {
         for (conversation, seen) in &self.seen {
-            // The client is new; it ends with this function.
+            // This cannot fail, because the client is new and stays open until this function
+            // returns.
             let _ = client.follow(*conversation, *seen);
-            // As a device that still shows an old page.
+            // Send a stale receipt, like a device that still shows an old page.
             client.read(*conversation, seen / 2);
         }
-        self.show_mood(client);
+        self.publish_presence(client);
         let mut answers = FuturesUnordered::new();
-        for said in self.owed.clone() {
-            answers.extend(hand_over(client, said));
+        for outgoing in self.unacked.clone() {
+            answers.extend(enqueue(client, outgoing));
         }
         let mut phase = self.workload.phase.clone();
         let mut flap = self.workload.flap.clone();
@@ -184,37 +196,37 @@ impl Writer {
             tokio::select! {
                 event = events.next() => match event {
                     Some(event) => self.event(event, client),
-                    None => return End::Done,
+                    None => return ConnectionEnd::Done,
                 },
-                Some((said, answer)) = answers.next() => self.answered(said, answer),
+                Some((outgoing, answer)) = answers.next() => self.answered(outgoing, answer),
                 () = sleep_until(next), if is_loading => {
                     next = Instant::now() + self.pause();
-                    if self.owed.len() < UNACKED_MAX {
-                        answers.extend(self.say(client));
+                    if self.unacked.len() < UNACKED_MAX {
+                        answers.extend(self.send_next(client));
                     }
                 }
                 () = sleep_until(again.unwrap_or(next)), if again.is_some() => {
-                    let said = self.again.pop_front().map(|(_, said)| said);
-                    answers.extend(said.and_then(|said| hand_over(client, said)));
+                    let outgoing = self.again.pop_front().map(|(_, outgoing)| outgoing);
+                    answers.extend(outgoing.and_then(|outgoing| enqueue(client, outgoing)));
                 }
-                () = sleep_until(self.moods.next.unwrap_or_else(Instant::now)), if is_loading => {
-                    self.moods.change();
-                    self.show_mood(client);
+                () = sleep_until(self.presence.next.unwrap_or_else(Instant::now)), if is_loading => {
+                    self.presence.change();
+                    self.publish_presence(client);
                 }
-                () = sleep_until(leave.unwrap_or(next)), if leave.is_some() => return End::Flapped,
+                () = sleep_until(leave.unwrap_or(next)), if leave.is_some() => return ConnectionEnd::Flapped,
                 changed = flap.changed() => {
-                    if changed.is_err() { return End::Done; }
+                    if changed.is_err() { return ConnectionEnd::Done; }
                     leave = self.leave_at(*flap.borrow_and_update());
                 }
-                changed = phase.changed() => if changed.is_err() { return End::Done; },
+                changed = phase.changed() => if changed.is_err() { return ConnectionEnd::Done; },
             }
         }
     }
 
-    fn show_mood(&self, client: &Client) {
-        client.set_presence(self.moods.now);
+    fn publish_presence(&self, client: &Client) {
+        client.set_presence(self.presence.now);
         let Self { workload, who, .. } = self;
-        workload.ledger.is_present(who.user.as_str(), self.moods.seen(), workload.now_ms());
+        workload.ledger.is_present(who.user.as_str(), self.presence.seen(), workload.now_ms());
     }
 
     fn leave_at(&mut self, every_ms: Option<u64>) -> Option<Instant> {
@@ -225,68 +237,69 @@ impl Writer {
         )
     }
 
-    /// Time to the next send: exponential, with the pace's mean.
+    /// Returns the delay until the next send, which is exponentially distributed at the writer's
+    /// rate.
     fn pause(&mut self) -> Duration {
         let drawn: f64 = self.rng.random_range(0.001..1.0);
         let seconds = -drawn.ln() / self.pace.messages_per_s.max(0.001);
         Duration::from_secs_f64(seconds.min(3_600.0))
     }
 
-    fn say(&mut self, client: &Client) -> Option<Answer> {
-        let conversation = self.talks.choose(&mut self.rng)?.id;
-        self.said += 1;
+    fn send_next(&mut self, client: &Client) -> Option<PendingAck> {
+        let conversation = self.conversations.choose(&mut self.rng)?.id;
+        self.sent_count += 1;
         let marker = marker(&self.workload.world, &self.who.tenant);
-        let mut body = format!("{marker} {} says {}", self.who.user, self.said);
+        let mut body = format!("{marker} {} says {}", self.who.user, self.sent_count);
         let room = usize::from(self.pace.body_bytes).saturating_sub(body.len());
         body.extend(std::iter::repeat_n('.', room));
-        let said = Said { conversation, id: client.new_message_id(), body };
-        let answer = hand_over(client, said.clone())?;
+        let outgoing = OutgoingMessage { conversation, id: client.new_message_id(), body };
+        let answer = enqueue(client, outgoing.clone())?;
         let Self { workload, who, .. } = self;
-        let lane = lane(&said.conversation, who);
+        let lane = lane(&outgoing.conversation, who);
         workload.ledger.sending(
             (lane, who.region),
-            said.conversation,
+            outgoing.conversation,
             &who.user,
-            &said.id,
-            &said.body,
+            &outgoing.id,
+            &outgoing.body,
             workload.now_ms(),
         );
-        self.owed.push_back(said);
+        self.unacked.push_back(outgoing);
         Some(answer)
     }
 
-    fn answered(&mut self, said: Said, answer: Result<Ack, SendError>) {
+    fn answered(&mut self, outgoing: OutgoingMessage, answer: Result<Ack, SendError>) {
         let Self { workload, who, .. } = self;
         match answer {
             Ok(ack) => {
                 workload.ledger.acked(
-                    said.conversation,
+                    outgoing.conversation,
                     &who.user,
-                    &said.id,
+                    &outgoing.id,
                     &ack,
                     workload.now_ms(),
                 );
-                let was_owed = self.owed.iter().any(|owed| owed.id == said.id);
-                self.owed.retain(|owed| owed.id != said.id);
+                let was_owed = self.unacked.iter().any(|unacked| unacked.id == outgoing.id);
+                self.unacked.retain(|unacked| unacked.id != outgoing.id);
                 if was_owed && self.rng.random::<f64>() < self.pace.resend {
                     let later =
                         Instant::now() + Duration::from_millis(self.rng.random_range(200..9_000));
                     let at = self.again.partition_point(|(at, _)| *at <= later);
-                    self.again.insert(at, (later, said));
+                    self.again.insert(at, (later, outgoing));
                 }
             }
             Err(SendError::Refused { code, message }) => {
                 let why = format!("{code}: {message}");
                 workload.ledger.refused(
-                    said.conversation,
+                    outgoing.conversation,
                     &who.user,
-                    &said.id,
+                    &outgoing.id,
                     &why,
                     workload.now_ms(),
                 );
-                self.owed.retain(|owed| owed.id != said.id);
+                self.unacked.retain(|unacked| unacked.id != outgoing.id);
             }
-            // The client ended first; the next one resends it.
+            // The client closed before the ack arrived. The next client resends the message.
             Err(SendError::Full | SendError::Closed(_)) => {}
         }
     }
@@ -321,14 +334,15 @@ impl Writer {
     }
 }
 
-/// One sender's sends into one conversation are ordered.
-fn lane(conversation: &ConversationId, who: &Resident) -> u64 {
+/// Returns the checker's lane ID for a sender in a conversation. Sends in one lane are ordered.
+fn lane(conversation: &ConversationId, who: &SimUser) -> u64 {
     xxhash_rust::xxh3::xxh3_64(format!("{conversation} {}", who.user).as_bytes())
 }
 
-/// Injector it to the client. None when its outbox is full or it has ended: nothing was sent.
-fn hand_over(client: &Client, said: Said) -> Option<Answer> {
-    let payload = MessageContent::text(said.body.clone());
-    let pending = client.try_queue(said.conversation, said.id.clone(), payload).ok()?;
-    Some(Box::pin(async move { (said, pending.await) }))
+/// Queues a message in the client. Returns `None` without sending if the outbox is full or the
+/// client is closed.
+fn enqueue(client: &Client, outgoing: OutgoingMessage) -> Option<PendingAck> {
+    let payload = MessageContent::text(outgoing.body.clone());
+    let pending = client.try_queue(outgoing.conversation, outgoing.id.clone(), payload).ok()?;
+    Some(Box::pin(async move { (outgoing, pending.await) }))
 }

@@ -1,4 +1,4 @@
-//! The rules for identity providers: `[[issuer]]`, and its short form inside `[[tenant]]`.
+//! Validates identity providers: `[[issuer]]` sections and their short form inside `[[tenant]]`.
 
 use config::{Diagnostics, Located};
 
@@ -6,10 +6,11 @@ use super::super::sections::{self, Text};
 use super::unknown_name;
 use crate::world::{ClaimValues, IdentityProvider, Jwks, PublicClient, Tenant};
 
-/// Issuers reserved for the keys of the mesh itself.
+/// Issuer names that are reserved for the mesh's own signing keys.
 const RESERVED: [&str; 2] = ["hearth-dev", "hearth-mesh"];
 
-/// The short form: tokens have the audience `hearth`, and name their tenant in the claim `tenant`.
+/// Builds a provider from the short form, whose tokens have the audience `hearth` and name their
+/// tenant in the `tenant` claim.
 pub(super) fn of_tenant(
     tenant: &str,
     issuer: Option<Text>,
@@ -45,7 +46,7 @@ pub(super) fn of_tenant(
     None
 }
 
-/// Gives an `[[issuer]]` to its tenant.
+/// Validates an `[[issuer]]` and adds it to its tenant.
 pub(super) fn add(raw: sections::Issuer, tenants: &mut [Tenant], errors: &Diagnostics) {
     let (Some(url), Some(tenant)) = (&raw.url, &raw.tenant) else { return };
     check_not_reserved(url, errors);
@@ -80,7 +81,8 @@ pub(super) fn add(raw: sections::Issuer, tenants: &mut [Tenant], errors: &Diagno
     }
 }
 
-/// Equal prefixes share their users on purpose. Different ones must keep them apart.
+/// Rejects overlapping user prefixes. Providers with equal prefixes share their users on purpose,
+/// but different prefixes must keep the users apart.
 fn check_prefix(provider: &IdentityProvider, tenant: &Tenant, line: usize, errors: &Diagnostics) {
     let own = &provider.user_prefix;
     let overlaps = |it: &&String| *it != own && (it.starts_with(own) || own.starts_with(*it));
@@ -111,7 +113,8 @@ fn check_not_reserved(issuer: &Text, errors: &Diagnostics) {
     }
 }
 
-/// Never empty: a token for any other service would pass.
+/// Returns the claims that identify a token as intended for Hearth. The result is never empty,
+/// because that would accept tokens for any other service.
 fn recipient(raw: &sections::Issuer, line: usize, errors: &Diagnostics) -> ClaimValues {
     let client_claim = raw.client_claim.as_ref().map_or("client_id", |claim| &claim.value);
     let mut claims = ClaimValues::new();
@@ -184,7 +187,7 @@ mod tests {
     const PROVIDERS: &str = include_str!("../../../../deploy/providers.toml");
 
     #[test]
-    fn the_examples_of_providers_are_a_world() {
+    fn the_example_providers_form_a_valid_world() {
         let world = World::parse(PROVIDERS).unwrap();
         let providers = |tenant: usize| &world.tenants[tenant].providers;
         assert_eq!([providers(0).len(), providers(1).len()], [3, 2]);
@@ -194,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_provider_that_would_admit_the_wrong_tokens_is_refused() {
+    fn a_provider_that_would_accept_the_wrong_tokens_is_rejected() {
         for (good, bad, problem) in [
             ("\"org_globex\"", "[\"x\", \"org_acme\"]", "cannot be distinguished"),
             ("org_id = \"org_globex\"", "other = \"x\"", "cannot be distinguished"),

@@ -6,7 +6,7 @@ function at(at_ms: number, kind: string, more: Partial<MeshEvent> = {}): MeshEve
   return { id: at_ms, at_ms, kind, node: "us/core/1", region: "eu", text: kind, ...more };
 }
 
-test("witnesses of one loss make one line, and a second loss makes another", () => {
+test("reports of one outage share a line, and a second outage starts a new line", () => {
   const digest = lines([
     at(1, "region.lost"),
     at(2, "region.lost", { node: "ap/core/1" }),
@@ -16,7 +16,7 @@ test("witnesses of one loss make one line, and a second loss makes another", () 
   expect(digest.map(({ all }) => all.map(({ id }) => id))).toEqual([[4], [3], [1, 2]]);
 });
 
-test("an incident takes nothing from other regions, or from after the return", () => {
+test("an incident excludes events of other regions and events after the recovery", () => {
   const digest = lines([
     at(1_000, "order.started", { order: 1, text: "kill eu: ordered" }),
     at(4_000, "region.lost"),

@@ -1,11 +1,12 @@
-// Many nodes see the same thing. These pure functions make one line of it, and one incident of a loss.
+// Many nodes report the same event. These pure functions group the reports into one timeline line,
+// and summarize a region outage as an incident.
 
 import { plural } from "../format.ts";
 import type { MeshEvent } from "./types.ts";
 
-/** Like events within this time are one line. */
+/** Similar events within this window are grouped into one line. */
 const TOGETHER_MS = 10_000;
-/** The cause and the effects of a loss are looked for this far from its detection. */
+/** Events within this time before or after an outage is detected belong to its incident. */
 const INCIDENT_MS = 60_000;
 
 export interface Line {
@@ -13,12 +14,12 @@ export interface Line {
   all: MeshEvent[];
 }
 
-/** Takes events oldest first, and gives lines newest first. */
+/** Groups events, given oldest first, into lines, returned newest first. */
 export function lines(events: MeshEvent[]): Line[] {
   const open = new Map<string, Line>();
   const result: Line[] = [];
   for (const event of events) {
-    // What follows an order is not part of what came before it.
+    // Events after an admin command are never grouped with events before it.
     if (event.kind === "order.started") open.clear();
     const key = event.order ? `${event.id}` : `${event.kind} ${event.region}`;
     const line = open.get(key);
@@ -32,7 +33,7 @@ export function lines(events: MeshEvent[]): Line[] {
   return result.reverse();
 }
 
-/** A node that says the same again has seen it happen again. */
+/** Returns whether the event joins the line. A repeat from the same node is a new occurrence. */
 function belongs(event: MeshEvent, { first, all }: Line): boolean {
   const isRepeat = all.some(({ node, text }) => node === event.node && text === event.text);
   return event.at_ms - first.at_ms < TOGETHER_MS && !isRepeat;
@@ -68,16 +69,19 @@ function longestPause(events: MeshEvent[]): MeshEvent | undefined {
 export interface Incident {
   region?: string;
   atMs: number;
-  /** Only those that were observed. */
+  /** The phases that were observed. */
   phases: { name: "Detection" | "Takeover" | "Pause"; fromMs: number; toMs: number }[];
 }
 
-/** The last loss of a region. Only a rehearsal knows when the fault was, and so has a detection. */
+/**
+ * Returns the most recent region outage. The detection phase exists only for a simulated failure,
+ * because only then is the time of the fault known.
+ */
 export function lastIncident(digest: Line[]): Incident | undefined {
   const lost = digest.find(({ first }) => first.kind === "region.lost")?.first;
   if (!lost) return undefined;
   const near = around(lost, digest);
-  // A takeover begins when the cores are missed, which may be before the last edge is.
+  // A takeover starts when the cores are detected as down, which may be before the last edge is.
   const missed = near.find((it) => it.kind === "node.down" && lost.at_ms - it.at_ms < TOGETHER_MS);
   const { region, at_ms: atMs } = missed ?? lost;
   const phases: Incident["phases"] = [];
@@ -93,7 +97,9 @@ export function lastIncident(digest: Line[]): Incident | undefined {
   return { region, atMs, phases };
 }
 
-/** The region's events since it last returned, until it returns or is failed over. */
+/**
+ * Returns the region's events around the outage, bounded on both sides by a recovery or failover.
+ */
 function around(lost: MeshEvent, digest: Line[]): MeshEvent[] {
   const own = digest.filter(({ first }) => first.region === lost.region);
   const turns = own

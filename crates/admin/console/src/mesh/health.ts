@@ -1,4 +1,4 @@
-// What is good and what is bad: one answer for the headline, the map and the tables.
+// Health classification, shared by the headline, the map and the tables.
 
 import { plural } from "../format.ts";
 import type { Link, Mesh, Node, Shard } from "./types.ts";
@@ -9,7 +9,7 @@ const GOOD = ["up", "serving", "done", "live", "returned"];
 const BAD = ["lost", "killed", "silent", "down", "unowned", "failed", "fenced", "cut"];
 const INFO = ["claimed", "handed-over", "started", "running", "decided", "cancelled", "empty"];
 
-/** Of a state, or of the second half of an event's kind. */
+/** Returns the tone for a state, or for the part of an event kind after the dot. */
 export function toneOf(state: string): Tone {
   if (GOOD.includes(state)) return "good";
   if (BAD.includes(state)) return "bad";
@@ -27,7 +27,7 @@ export function linkState(link: Link): string {
   return link.relayed_via ? "relayed" : "down";
 }
 
-/** One link for each pair of regions that have nodes: the worse of its two directions. */
+/** Returns one link for each pair of regions that have nodes: the worse of the two directions. */
 export function pairs({ links, regions }: Mesh): Link[] {
   const stateOf = (name: string) => regions.find((it) => it.name === name)?.state ?? "empty";
   return links.flatMap((link) => {
@@ -40,7 +40,10 @@ export function pairs({ links, regions }: Mesh): Link[] {
   });
 }
 
-/** Single-region shards stay in their region by design. An operator must not take that for a fault. */
+/**
+ * Describes unserved shards. Single-region shards stay in their region by design, so the wording
+ * must not present that as a fault.
+ */
 function shardFindings({ shards, regions }: Mesh): string[] {
   const unserved = shards.filter((shard) => !isServed(shard));
   if (unserved.some((shard) => shard.class === "multi-region"))
@@ -57,7 +60,7 @@ function shardFindings({ shards, regions }: Mesh): string[] {
   return held.length > 0 ? [`${plural(held.length, "shard")} still served there`] : [];
 }
 
-/** The worst finding is the headline. */
+/** Summarizes the health of the mesh. The most severe finding becomes the headline. */
 export function verdict(mesh: Mesh): { tone: Tone; headline: string; detail: string } {
   const unwell = mesh.regions.filter(({ state }) => state !== "up" && state !== "empty");
   const gone = unwell.filter(({ state }) => toneOf(state) === "bad");

@@ -1,21 +1,24 @@
-// The mesh as signals: a stream for its state, and a poll for the charts. A hidden tab asks for
-// nothing, so it costs the mesh nothing.
+// The state of the mesh as signals, fed by an event stream and, for the charts, by polling. A
+// hidden tab sends no requests, so it puts no load on the mesh.
 
 import { signal } from "@preact/signals";
 import type { Latency, Mesh, MeshEvent, Order, Second } from "./types.ts";
 
-/** Relative, so that a proxy may put the listener under a path. */
+/** A relative URL, so that a proxy can serve the admin listener under a path prefix. */
 export const API = "../v1";
 const EVENTS_MAX = 4_096;
 const ORDERS_MAX = 128;
 const POLL_MS = 2_000;
 const RETRY_MS = 2_000;
-/** A patch comes each second. A stream without any is dead, even if its socket is open. */
+/**
+ * Idle timeout of the stream. A patch arrives every second, so a silent stream is dead even if its
+ * socket is open.
+ */
 const SILENCE_MS = 8_000;
 
 export const mesh = signal<Mesh | undefined>(undefined);
 export const isLive = signal(false);
-/** True from the moment that the tab hides until the next answer, or failure. */
+/** True from when the tab is hidden until the next response or failure. */
 export const isPaused = signal(false);
 export const events = signal<MeshEvent[]>([]);
 export const orders = signal<Order[]>([]);
@@ -44,7 +47,7 @@ function connect(): void {
   source.onerror = retry;
   watchdog = window.setTimeout(retry, SILENCE_MS);
   on<Mesh>("snapshot", (snapshot) => {
-    // Events and orders follow from their beginning.
+    // After a snapshot, the server resends all events and admin commands.
     events.value = [];
     orders.value = [];
     show(snapshot);
@@ -79,7 +82,7 @@ function show(now: Mesh): void {
 
 const arrived: MeshEvent[] = [];
 
-/** Events come by the hundred. They are drawn together. */
+/** Batches events for rendering, because hundreds can arrive at once. */
 function gather(event: MeshEvent): void {
   if (arrived.push(event) > 1) return;
   setTimeout(() => {
@@ -88,7 +91,10 @@ function gather(event: MeshEvent): void {
   }, 50);
 }
 
-/** The node with the most events loses its oldest first, so none pushes out those of another. */
+/**
+ * Caps the list by dropping the oldest events of the node with the most, so that one node cannot
+ * displace the events of another.
+ */
 function trimmed(all: MeshEvent[]): MeshEvent[] {
   const counts = new Map<string, number>();
   const ranked = all.reverse().map((event) => {
@@ -134,7 +140,10 @@ export async function loadTraffic(): Promise<void> {
   latency.value = await read("latency", latency.value);
 }
 
-/** A failure keeps the last figures. The stream tells the operator that the node is away. */
+/**
+ * Fetches JSON, and returns `last` on failure. The stream's status already shows that the node is
+ * unreachable.
+ */
 function read<T>(path: string, last: T): Promise<T> {
   return fetch(`${API}/mesh/${path}`, { signal: AbortSignal.timeout(SILENCE_MS) })
     .then((answer) => (answer.ok ? answer.json() : last))

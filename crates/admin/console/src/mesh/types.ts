@@ -1,4 +1,4 @@
-// What the admin listener answers, as far as the page reads it. See docs/console.md.
+// The fields of the admin API responses that the console uses. See docs/reference/console-api.md.
 
 export interface Mesh {
   at_ms: number;
@@ -129,7 +129,7 @@ export type OrderKind =
   | "cut"
   | "heal";
 
-/** An order before it has a reason. */
+/** An admin command that has no reason yet and has not been submitted. */
 export interface Draft {
   kind: OrderKind;
   region?: string;

@@ -1,4 +1,5 @@
-// The way of every order: the secret, a dry run, the typed name and a reason, and then its outcome.
+// The dialog for an admin command. Its steps are: enter the secret, review a dry run, confirm with
+// the target's name and a reason, and view the outcome.
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
@@ -39,7 +40,10 @@ export function OrderDialog({ draft }: { draft: Draft }) {
   );
 }
 
-/** Makes the dry run as soon as there is a secret, and follows the order once it is given. */
+/**
+ * Requests the dry run as soon as the secret is available, and tracks the command once it is
+ * submitted.
+ */
 function useOrder(draft: Draft) {
   const [plan, setPlan] = useState<Plan>();
   const [given, setGiven] = useState<Order>();

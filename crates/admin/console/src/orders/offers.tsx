@@ -1,10 +1,13 @@
-// The orders that make sense for a region, a node or a link as it is now.
+// The admin commands that apply to a region, node or link in its current state.
 
 import type { Draft, Link, Mesh, Node, OrderKind, Region } from "../mesh/types.ts";
 import { KINDS, title } from "./kinds.ts";
 import { propose } from "./session.ts";
 
-/** `hearth up` drains whole regions. A real node drains only itself. */
+/**
+ * Returns whether this is `hearth up`, which drains whole regions. A deployed node drains only
+ * itself.
+ */
 const isLocal = (mesh: Mesh) => mesh.can.includes("kill");
 
 export function forRegion(mesh: Mesh, { name, state, failed_over }: Region): Draft[] {
@@ -27,7 +30,7 @@ export function forLink({ from, to, cut }: Link): Draft[] {
   return [{ kind: cut ? "heal" : "cut", region: from, to }];
 }
 
-/** A button for each order that this console takes. */
+/** Renders a button for each command that this console supports. */
 export function Offers({ mesh, drafts }: { mesh: Mesh; drafts: Draft[] }) {
   return (
     <span class="row">

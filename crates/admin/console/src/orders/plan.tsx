@@ -1,4 +1,4 @@
-// What a dry run has found.
+// Displays the result of a dry run.
 
 import { clock, plural } from "../format.ts";
 import type { Draft, Plan } from "../mesh/types.ts";
@@ -36,15 +36,15 @@ export function DryRun({ draft, plan }: { draft: Draft; plan: Plan }) {
 
 function findings({ kind }: Draft, { moves, sessions, failover }: Plan): string[] {
   if (kind === "move") {
-    return moves.map(({ shard, to }) => `It would go to ${shard}, served by ${to ?? "nobody"}.`);
+    return moves.map(({ shard, to }) => `It would go to ${shard}, served by ${to ?? "no core"}.`);
   }
   const lines = [...new Set(moves.map(({ to }) => to))].sort().map((owner) => {
     const shards = plural(moves.filter(({ to }) => to === owner).length, "shard");
     if (owner) return `${shards} would go to ${owner}.`;
     return `${shards} would ${kind === "drain" ? "stay" : "not be served"}: no other core may take over. Single-region shards leave their region only by a failover.`;
   });
-  if (lines.length === 0) lines.push("No shard would change hands.");
+  if (lines.length === 0) lines.push("No shard would change its owner.");
   if (sessions > 0) lines.push(`${plural(sessions, "session")} would have to reconnect.`);
-  if (failover?.planned) lines.push("The region lives, so nothing would be missing.");
+  if (failover?.planned) lines.push("The region is up, so no data would be lost.");
   return lines;
 }

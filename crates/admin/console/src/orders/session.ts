@@ -1,4 +1,4 @@
-// The secret, and the order that is being prepared. The secret lives in this module's memory only.
+// The admin secret and the command being prepared. The secret is kept only in this module's memory.
 
 import { signal } from "@preact/signals";
 import { API } from "../mesh/live.ts";
@@ -11,7 +11,7 @@ export const secret = signal("");
 export const draft = signal<Draft | undefined>(undefined);
 let usedAtMs = 0;
 
-// By the wall clock: a timer alone would stand still while a laptop sleeps.
+// Compare wall-clock times, because timers are suspended while a laptop sleeps.
 setInterval(() => Date.now() - usedAtMs > IDLE_MS && lock(), 1_000);
 
 export function unlock(typed: string): void {
@@ -23,7 +23,7 @@ export function lock(): void {
   secret.value = "";
 }
 
-/** Opens the dialog for an order; without one, closes it. */
+/** Opens the dialog for a command, or closes it if none is given. */
 export function propose(order?: Draft): void {
   draft.value = order;
 }
@@ -55,7 +55,7 @@ async function post(body: object) {
   return said;
 }
 
-/** Takes over a submitted form, and returns its values. */
+/** Prevents the default submission of a form and returns its trimmed values. */
 export function fields(event: Event & { currentTarget: HTMLFormElement }): Record<string, string> {
   event.preventDefault();
   const entries = [...new FormData(event.currentTarget)];

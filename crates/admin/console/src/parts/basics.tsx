@@ -1,10 +1,10 @@
-// What every view is made of.
+// Basic components shared by all views.
 
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Tone, toneOf } from "../mesh/health.ts";
 
-/** Each tone has a shape of its own, so that colour is never alone. */
+/** A status marker. Each tone has its own shape, so that colour is never the only indicator. */
 export const Mark = ({ tone }: { tone: Tone }) => <span class={`mark ${tone}`} />;
 
 export function Badge({ state }: { state: string }) {
@@ -35,10 +35,10 @@ export function Card({ title, aside, children }: CardProps) {
   );
 }
 
-/** The keyboard can scroll it. */
+/** A scroll container that can be focused and scrolled with the keyboard. */
 export function Scroller({ children }: { children: ComponentChildren }) {
   return (
-    // biome-ignore lint/a11y/noNoninteractiveTabindex: WCAG 2.1.1 asks for it.
+    // biome-ignore lint/a11y/noNoninteractiveTabindex: required by WCAG 2.1.1.
     <div class="scroller" tabIndex={0}>
       {children}
     </div>
@@ -47,7 +47,7 @@ export function Scroller({ children }: { children: ComponentChildren }) {
 
 interface TableProps<T> {
   rows: T[];
-  /** By their headings. */
+  /** Cell renderers, keyed by column heading. */
   columns: Record<string, (row: T) => ComponentChildren>;
   empty?: string;
 }
@@ -105,7 +105,9 @@ export function Choice<T>({ label, options, value, choose }: ChoiceProps<T>) {
   );
 }
 
-/** A search box, and the test of whether some texts have all its words. */
+/**
+ * Returns a search box and a predicate that tests whether the given texts contain all of its words.
+ */
 export function useFilter(label: string) {
   const [wanted, setWanted] = useState("");
   const words = wanted.toLowerCase().split(" ");
@@ -122,7 +124,7 @@ export function useFilter(label: string) {
   return [box, matches] as const;
 }
 
-/** The size of an element in pixels. Drawings use it, so that their text never scales. */
+/** Tracks the size of an element in pixels. Drawings use it so that their text is never scaled. */
 export function useSize() {
   const ref = useRef<HTMLDivElement>(null);
   const [size, setSize] = useState({ width: 0, height: 0 });

@@ -1,4 +1,4 @@
-// One or two figures of the mesh over time, as lines or as a table.
+// A time series of one or two mesh metrics, shown as a line chart or a table.
 
 import { signal } from "@preact/signals";
 import { useEffect, useRef, useState } from "preact/hooks";
@@ -14,7 +14,7 @@ export interface Figure {
   series: Record<string, (second: Second) => number | undefined>;
 }
 
-// A canvas does not follow the style sheet, so it is drawn again when the scheme changes.
+// CSS does not apply to a canvas, so it is redrawn when the colour scheme changes.
 const scheme = matchMedia("(prefers-color-scheme: dark)");
 const isDark = signal(scheme.matches);
 scheme.addEventListener("change", () => {
@@ -110,7 +110,10 @@ function options({ series, format }: Figure, colours: typeof LIGHT) {
   } satisfies Partial<uPlot.Options>;
 }
 
-/** A value between two gaps makes no line, so it gets a dot. */
+/**
+ * Returns the indices of values between two gaps. They have no line segment, so they are drawn as
+ * dots.
+ */
 function isolated(plot: uPlot, series: number): number[] {
   const values = [...(plot.data[series] ?? [])];
   return values.flatMap((it, n) =>

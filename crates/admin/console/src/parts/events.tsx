@@ -1,4 +1,4 @@
-// The timeline, and the phases of the last loss of a region.
+// The event timeline, and the phases of the most recent region outage.
 
 import { computed } from "@preact/signals";
 import { useState } from "preact/hooks";
@@ -22,7 +22,7 @@ export function EventList({ shown }: { shown: Line[] }) {
   );
 }
 
-/** Opens to what each node has said. */
+/** One line of the timeline. Expands to show the report of each node. */
 function EventLine({ line }: { line: Line }) {
   const [isOpen, setOpen] = useState(false);
   const { at_ms, kind } = line.first;

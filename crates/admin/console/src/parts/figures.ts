@@ -1,4 +1,4 @@
-// The charts that there are.
+// The chart definitions.
 
 import { count, duration, sum } from "../format.ts";
 import type { Figure } from "./chart.tsx";

@@ -1,14 +1,14 @@
-// The land and the projection of the simulator's report, zoomed to the regions of this world.
+// The land mask and map projection of the simulator's report, zoomed to the regions of this world.
 
 import LAND from "../../../../../topology/sim/src/report/land.txt?raw";
 import type { Place } from "../mesh/types.ts";
 
-/** Degrees of one character of the land, and the latitude of its first line. */
+/** Degrees per character of the land mask. `NORTH` is the latitude of its first line. */
 const STEP = 2.5;
 const NORTH = 82.5;
-/** Pixels around the outermost regions, for their names. */
+/** Margin around the outermost regions, in pixels, which leaves room for their labels. */
 const MARGIN = 48;
-/** Pixels for a degree. Closer than this the land is no longer recognised. */
+/** Zoom limit in pixels per degree. Beyond it, the continents are no longer recognizable. */
 const SCALE_MAX = 3.6;
 
 export interface Point {
@@ -16,7 +16,7 @@ export interface Point {
   y: number;
 }
 
-/** Every cell of land as a dot, in degrees east and south. */
+/** An SVG path with one dot per land cell, in degrees east and south. */
 export const DOTS = LAND.split("\n")
   .flatMap((line, row) =>
     [...line.matchAll(/#/g)].map(
@@ -44,7 +44,7 @@ function extent(values: number[]) {
   return { span: Math.max(high - low, 1), middle: (low + high) / 2 };
 }
 
-/** A curve that bends away from the centre, so that links keep apart. */
+/** Returns a curve that bends away from the centre, so that links do not overlap. */
 export function arc(a: Point, b: Point, centre: Point) {
   const [x, y] = [(a.x + b.x) / 2, (a.y + b.y) / 2];
   const [dx, dy] = [b.y - a.y, a.x - b.x];
@@ -58,7 +58,10 @@ export function arc(a: Point, b: Point, centre: Point) {
 export const LABEL_HEIGHT = 22;
 export const labelWidth = (text: string) => text.length * 6.8 + 16;
 
-/** Gives each label the first of its spots that covers nothing; none, if all do. */
+/**
+ * Returns a function that places a label at the first candidate position where it overlaps nothing,
+ * or returns `undefined` if there is none.
+ */
 export function labelPlacer(markers: Point[], mapWidth: number) {
   const taken = markers.map((point) => ({ ...point, width: LABEL_HEIGHT }));
   return (text: string, spots: Point[]): Point | undefined => {

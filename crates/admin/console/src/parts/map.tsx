@@ -1,4 +1,4 @@
-// Regions and links on the land. The view Nodes has the same as tables.
+// A world map of regions and links. The Nodes view shows the same data as tables.
 
 import { duration, sum } from "../format.ts";
 import { linkState, pairs, toneOf } from "../mesh/health.ts";
@@ -42,7 +42,9 @@ export function WorldMap({ mesh }: { mesh: Mesh }) {
   );
 }
 
-/** Names of regions get their spots first, then links in trouble, then the others. */
+/**
+ * Lays out the map. Region labels are placed first, then those of unhealthy links, then the rest.
+ */
 function layOut(mesh: Mesh, width: number, height: number) {
   const { transform, point } = projection(mesh.world.regions, width, height);
   const points = mesh.world.regions.map((place) => ({ name: place.name, ...point(place) }));

@@ -1,4 +1,4 @@
-// Latency of the last minute, from the edges of each region to each home.
+// Latency over the last minute, from the edges of each region to each home region.
 
 import { useState } from "preact/hooks";
 import { duration, NONE } from "../format.ts";
@@ -7,7 +7,7 @@ import type { Mesh, Quantiles } from "../mesh/types.ts";
 import { Card, Choice, Scroller } from "./basics.tsx";
 
 const MEASURES = { Ack: "ack_ms", Delivery: "deliver_ms" } as const;
-/** A median of this or more has the darkest cell. */
+/** A median at or above this value gets the darkest cell colour. */
 const DARKEST_MS = 1_000;
 
 export function LatencyMatrix({ mesh }: { mesh: Mesh }) {

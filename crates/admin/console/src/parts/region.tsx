@@ -1,4 +1,5 @@
-// One region: its nodes, the shards that each core serves, and the orders that fit now.
+// The card of one region: its nodes, the shards that each core serves, and the applicable admin
+// commands.
 
 import { plural } from "../format.ts";
 import { isAway, isServed, nodeState, toneOf } from "../mesh/health.ts";

@@ -1,4 +1,4 @@
-// Every node and every link.
+// Tables of all nodes and links.
 
 import { clock, count, duration, NONE } from "../format.ts";
 import { linkState, nodeState, pairs } from "../mesh/health.ts";

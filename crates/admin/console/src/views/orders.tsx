@@ -1,4 +1,5 @@
-// The orders that this console has taken, and the one order that has no button elsewhere.
+// The history of admin commands submitted through this console, and the form for moving a
+// conversation, which has no button elsewhere.
 
 import { clock } from "../format.ts";
 import { orders } from "../mesh/live.ts";
@@ -10,7 +11,7 @@ import { Badge, Card, Table } from "../parts/basics.tsx";
 export function Orders({ mesh }: { mesh: Mesh }) {
   const empty = mesh.can.length
     ? "No orders yet. Regions have their buttons in Overview; nodes and links in Nodes."
-    : "This node takes no orders: its configuration has no [admin] token_file.";
+    : "Orders are disabled on this node because [admin] token_file is not set.";
   return (
     <>
       <Card title="Orders" aside={<span class="soft">taken by {mesh.asked}</span>}>

@@ -1,4 +1,4 @@
-// The view for the wall: one sentence, five numbers, the map, and what has happened.
+// The dashboard view: a status headline, five key numbers, the map and recent events.
 
 import { count, sum } from "../format.ts";
 import { isServed, verdict } from "../mesh/health.ts";

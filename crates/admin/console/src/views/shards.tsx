@@ -1,4 +1,4 @@
-// Who owns each shard, and how far its followers are. Shards in trouble come first.
+// The owner of each shard and the lag of its followers. Unhealthy shards are listed first.
 
 import { age, clock, count, duration, NONE } from "../format.ts";
 import { isAway, isServed } from "../mesh/health.ts";

@@ -1,4 +1,4 @@
-// What the nodes have seen and done, newest first.
+// The events of all nodes, newest first.
 
 import { Card, useFilter } from "../parts/basics.tsx";
 import { digest, EventList, LastIncident } from "../parts/events.tsx";

@@ -1,4 +1,4 @@
-// All charts, the latency matrix, and what was refused.
+// All charts, the latency matrix and the counts of rejected requests.
 
 import { count } from "../format.ts";
 import { history, loadTraffic, windowS } from "../mesh/live.ts";

@@ -1,4 +1,4 @@
-//! What a frame of the edge changes.
+//! Handles frames received from the edge.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -11,9 +11,9 @@ use wire::client::event::{
 use wire::client::{Event as Frame, close};
 use wire::{ConversationId, ErrorCode};
 
-use super::{End, Live, words};
+use super::{SessionEnd, SessionState, describe_error};
 use crate::Ack;
-use crate::changes::At;
+use crate::changes::ChangeVersion;
 use crate::events::Event;
 use crate::handle::SendError;
 use crate::options::Read;
@@ -22,13 +22,13 @@ use crate::outbox::Refused;
 use crate::service::Service;
 
 impl Service {
-    /// Handles what the socket has yielded.
+    /// Handles one item from the WebSocket stream.
     pub(super) fn receive(
         &mut self,
         message: Option<tungstenite::Result<Message>>,
-        live: &mut Live,
-    ) -> Result<(), End> {
-        live.liveness.heard(Instant::now());
+        live: &mut SessionState,
+    ) -> Result<(), SessionEnd> {
+        live.liveness.record_received(Instant::now());
         match message {
             Some(Ok(Message::Text(text))) => {
                 self.receive_frame(&text, live);
@@ -37,23 +37,28 @@ impl Service {
             Some(Ok(Message::Close(frame))) => {
                 let (code, reason) =
                     frame.map_or((1005, String::new()), |f| (f.code.into(), f.reason.to_string()));
-                let why = format!("the edge closed: {code} {reason}").trim_end().to_owned();
-                Err(if code == close::SESSION_MOVED { End::Final(why) } else { End::Lost(why) })
+                let why =
+                    format!("the edge closed the session: {code} {reason}").trim_end().to_owned();
+                Err(if code == close::SESSION_MOVED {
+                    SessionEnd::Final(why)
+                } else {
+                    SessionEnd::Lost(why)
+                })
             }
             Some(Ok(_)) => Ok(()),
-            Some(Err(error)) => Err(End::Lost(words(&error))),
-            None => Err(End::Lost("the edge hung up".into())),
+            Some(Err(error)) => Err(SessionEnd::Lost(describe_error(&error))),
+            None => Err(SessionEnd::Lost("the edge hung up".into())),
         }
     }
 
-    fn receive_frame(&mut self, text: &str, live: &mut Live) {
+    fn receive_frame(&mut self, text: &str, live: &mut SessionState) {
         if self.options.read == Read::Acks && is_message(text) {
             return;
         }
         let (envelope, frame) = match event::parse(text) {
             Ok(parsed) => parsed,
             Err(error) => {
-                tracing::warn!(%error, "malformed frame of the edge skipped");
+                tracing::warn!(%error, "skipping a malformed frame from the edge");
                 return;
             }
         };
@@ -61,7 +66,7 @@ impl Service {
             Frame::Ack(ack) => self.receive_ack(&envelope, ack, live),
             Frame::Message(message) => self.receive_message(&envelope, message),
             Frame::Edited(edit) => {
-                let at = At { epoch: edit.epoch, ver: edit.ver };
+                let at = ChangeVersion { epoch: edit.epoch, ver: edit.ver };
                 let edit = Box::new(edit);
                 self.receive_change(&envelope, at, |conversation| Event::Edited {
                     conversation,
@@ -69,14 +74,14 @@ impl Service {
                 });
             }
             Frame::Deleted(deletion) => {
-                let at = At { epoch: deletion.epoch, ver: deletion.ver };
+                let at = ChangeVersion { epoch: deletion.epoch, ver: deletion.ver };
                 self.receive_change(&envelope, at, |conversation| Event::Deleted {
                     conversation,
                     deletion,
                 });
             }
             Frame::Reaction(reaction) => {
-                let at = At { epoch: reaction.epoch, ver: reaction.ver };
+                let at = ChangeVersion { epoch: reaction.epoch, ver: reaction.ver };
                 self.receive_change(&envelope, at, |conversation| Event::Reaction {
                     conversation,
                     reaction,
@@ -96,7 +101,7 @@ impl Service {
             Frame::Presence(presence) => self.emit(Event::Presence(presence)),
             Frame::Joined(joined) => self.receive_joined(joined),
             Frame::Updated(update) => {
-                let at = At { epoch: update.epoch, ver: update.ver };
+                let at = ChangeVersion { epoch: update.epoch, ver: update.ver };
                 let update = Box::new(update);
                 self.receive_change(&envelope, at, |conversation| Event::Updated {
                     conversation,
@@ -115,9 +120,9 @@ impl Service {
                 let at = Instant::now() + Duration::from_millis(goaway.reconnect_after_ms);
                 live.goaway.get_or_insert((at, goaway));
             }
-            // `hello` was read before. `behind` announces messages that follow in order. `pong`
-            // only shows that the edge is alive, and a frame of a later version is skipped. A
-            // renewed token has said its end itself.
+            // `hello` was read while dialing. `behind` announces messages that follow in order.
+            // `pong` only proves that the edge is alive. Frames of later protocol versions are
+            // skipped. The expiry of a renewed token is already known from the token itself.
             Frame::Hello(_)
             | Frame::Behind(_)
             | Frame::Pong(_)
@@ -126,14 +131,14 @@ impl Service {
         }
     }
 
-    /// What an edge tells of a conversation in passing.
+    /// Emits an unordered event for the conversation in the envelope.
     fn emit_of(&mut self, envelope: &Envelope<()>, event: impl FnOnce(ConversationId) -> Event) {
         if let Some(conversation) = conversation_of(envelope) {
             self.emit(event(conversation));
         }
     }
 
-    fn receive_ack(&mut self, envelope: &Envelope<()>, ack: Ack, live: &mut Live) {
+    fn receive_ack(&mut self, envelope: &Envelope<()>, ack: Ack, live: &mut SessionState) {
         self.stalls = 0;
         live.liveness.acknowledged(self.options.stall_max);
         if let Some(ticket) = number(envelope, 'm').and_then(|id| self.outbox.acked(id)) {
@@ -144,24 +149,23 @@ impl Service {
     fn receive_message(&mut self, envelope: &Envelope<()>, message: MessagePayload) {
         let Some(conversation) = conversation_of(envelope) else { return };
         if !self.orders.contains_key(&conversation) {
-            // The program's own cursor says where delivery starts, not the first message that
-            // happens to arrive.
+            // A cursor set by the application takes precedence over the first message to arrive.
             self.follow();
             let class = conversation.shard.durability;
             self.orders.entry(conversation).or_insert_with(|| MessageOrder::new(class, None));
         }
-        let at = At { epoch: message.epoch, ver: message.ver };
+        let at = ChangeVersion { epoch: message.epoch, ver: message.ver };
         self.changes.entry(conversation).or_default().note_message(at, message.seq);
         self.settle(conversation, |order| {
             order.take(message.seq, message.epoch, Box::new(message))
         });
     }
 
-    /// A change that is no new message.
+    /// Handles a change other than a new message.
     fn receive_change(
         &mut self,
         envelope: &Envelope<()>,
-        at: At,
+        at: ChangeVersion,
         event: impl FnOnce(ConversationId) -> Event,
     ) {
         let Some(conversation) = conversation_of(envelope) else { return };
@@ -171,10 +175,10 @@ impl Service {
         }
     }
 
-    /// Delivery of a new conversation starts where the user joined it.
+    /// Handles a join. Delivery of a new conversation starts at the point where the user joined.
     fn receive_joined(&mut self, joined: JoinedPayload) {
         let conversation = joined.conversation_id;
-        if !self.is_news(conversation, joined.ver) {
+        if !self.is_new_membership_change(conversation, joined.ver) {
             return;
         }
         let joined_after = joined.joined_seq.saturating_sub(1);
@@ -193,7 +197,7 @@ impl Service {
 
     fn receive_left(&mut self, envelope: &Envelope<()>, left: &LeftPayload) {
         let Some(conversation) = conversation_of(envelope) else { return };
-        if self.is_news(conversation, left.ver) {
+        if self.is_new_membership_change(conversation, left.ver) {
             self.orders.remove(&conversation);
             self.pending_syncs.remove(&conversation);
             self.pending_changes.remove(&conversation);
@@ -202,16 +206,21 @@ impl Service {
         }
     }
 
-    /// Whether this change, by which the user joined or left, is newer than the last such one
+    /// Records a join or leave at `ver`, and returns whether it is newer than the last one
     /// delivered.
-    fn is_news(&mut self, conversation: ConversationId, ver: u64) -> bool {
+    fn is_new_membership_change(&mut self, conversation: ConversationId, ver: u64) -> bool {
         let last = self.memberships.entry(conversation).or_default();
-        let news = ver > *last;
+        let is_newer = ver > *last;
         *last = ver.max(*last);
-        news
+        is_newer
     }
 
-    fn receive_error(&mut self, envelope: &Envelope<()>, error: ErrorPayload, live: &mut Live) {
+    fn receive_error(
+        &mut self,
+        envelope: &Envelope<()>,
+        error: ErrorPayload,
+        live: &mut SessionState,
+    ) {
         let retry_after = error.retry_after_ms.map(Duration::from_millis);
         if let Some(id) = number(envelope, 'm') {
             match self.outbox.refused(id, error.code, retry_after, Instant::now()) {
@@ -232,21 +241,21 @@ impl Service {
     }
 }
 
-/// Where the frame's event happened.
+/// Returns the conversation that the frame refers to.
 fn conversation_of(envelope: &Envelope<()>) -> Option<ConversationId> {
     let conversation = envelope.conversation_id.as_deref().and_then(|text| text.parse().ok());
     if conversation.is_none() {
-        tracing::warn!(kind = %envelope.kind, "an event without a conversation is skipped");
+        tracing::warn!(kind = %envelope.kind, "skipping an event without a conversation id");
     }
     conversation
 }
 
-/// The number in `re`, when the answered frame was of that sort.
+/// Returns the request number in `re`, if it has the prefix `sort`.
 fn number(envelope: &Envelope<()>, sort: char) -> Option<u64> {
     envelope.re.as_deref()?.strip_prefix(sort)?.parse().ok()
 }
 
-/// Whether the frame is a message, looked at as little as possible.
+/// Returns whether the frame is a new message, decoding only its type.
 fn is_message(text: &str) -> bool {
     #[derive(serde::Deserialize)]
     struct Head<'a> {

@@ -1,4 +1,4 @@
-//! Fresh tokens for `token.renew`, so that a session outlives the token that it began with.
+//! Produces fresh tokens for `token.renew`, so that a session can outlive its initial token.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,13 +10,15 @@ use tokio::time::{Instant, sleep};
 
 use crate::Tokens;
 
-/// A program that has no later token is asked again after so long at least.
+/// Minimum delay before the token source is polled again for a newer token.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// An edge ends a session after a day, whatever its token says.
+/// Maximum delay between polls. An edge ends a session after a day, regardless of the token's
+/// expiry.
 const PAUSE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
 
-/// Tokens that last longer than `token`, each asked for when half of the remaining time is over.
-/// `server_time_ms`: the edge's clock now; the client's own may be wrong.
+/// Returns a stream of tokens that expire later than `token`. Each is requested when half of the
+/// remaining lifetime has passed. `server_time_ms` is the edge's current time, used because the
+/// client's clock may be wrong.
 pub(super) fn renewals(
     tokens: Arc<dyn Tokens>,
     token: &str,
@@ -37,7 +39,8 @@ pub(super) fn renewals(
     stream::unfold((tokens, end_of(token)), next).fuse().boxed()
 }
 
-/// The `exp` of a JWT, since 1970. Only the edge verifies it.
+/// Returns a JWT's `exp` claim as the time since the Unix epoch. Does not verify the token; the
+/// edge does.
 fn end_of(token: &str) -> Option<Duration> {
     #[derive(Deserialize)]
     struct Claims {

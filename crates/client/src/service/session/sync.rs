@@ -1,4 +1,4 @@
-//! Asks the edge for missing messages, and delivers what it answers.
+//! Requests missing messages from the edge and delivers the responses.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -8,24 +8,24 @@ use wire::client::event::{Envelope, ErrorPayload, MessagePayload, SyncDonePayloa
 use wire::client::request::{Request, RequestBody, SyncAfter};
 use wire::{ConversationId, ErrorCode};
 
-use super::Live;
-use crate::changes::Answered;
+use super::SessionState;
+use crate::changes::SyncOutcome;
 use crate::events::Event;
 use crate::order::MessageOrder;
 use crate::service::Service;
 
-/// Most conversations in one `sync`: small, so that one refusal costs little.
+/// Maximum number of conversations per `sync`. Kept small to limit the cost of a rejection.
 const BATCH_MAX: usize = 64;
-/// Pause before a hole is asked for again.
+/// Delay before a gap is requested again.
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// The `sync` requests of one session.
 pub(super) struct Syncs {
-    /// What those without an answer ask for, by number.
+    /// The cursors of each outstanding request, by request number.
     open: HashMap<u64, BTreeMap<ConversationId, SyncAfter>>,
     pub(super) not_before: Instant,
     batch: usize,
-    /// The number of the one that is a `resume`.
+    /// The number of the request that is a `resume`, if any.
     resume: Option<u64>,
 }
 
@@ -40,15 +40,15 @@ impl Syncs {
 }
 
 impl Service {
-    /// Whether something is missing and the program has room for it.
+    /// Returns whether anything is missing and the event queue has room for it.
     pub(super) fn may_sync(&self) -> bool {
         let is_whole = self.pending_syncs.is_empty() && self.pending_changes.is_empty();
         !is_whole && !self.starved
     }
 
-    /// The first frame of a session that follows another: it ends that one, wherever it is, and
-    /// asks for what was missed.
-    pub(super) fn next_resume(&mut self, live: &mut Live) -> Option<Request> {
+    /// Builds the `resume` frame that opens a follow-up session. It ends the previous session, on
+    /// any edge, and requests the missed messages.
+    pub(super) fn next_resume(&mut self, live: &mut SessionState) -> Option<Request> {
         let ticket = live.ticket.take()?;
         let after = if self.starved { BTreeMap::new() } else { self.missing(live.syncs.batch) };
         let id = self.draw_id();
@@ -57,7 +57,7 @@ impl Service {
         Some(Request { id: Some(format!("s{id}")), body: RequestBody::Resume { ticket, after } })
     }
 
-    /// What at most so many conversations lack, as asked for.
+    /// Returns the sync cursors of at most `most` conversations, and marks them as requested.
     fn missing(&mut self, most: usize) -> BTreeMap<ConversationId, SyncAfter> {
         let mut after = BTreeMap::new();
         while after.len() < most {
@@ -66,7 +66,7 @@ impl Service {
                 after.insert(conversation, SyncAfter::Seq(seq));
             }
         }
-        // A conversation is asked about once at a time: its messages first.
+        // A request has only one cursor per conversation, and messages take priority over changes.
         self.pending_changes.retain(|conversation, ver| {
             let waits = after.len() >= most || after.contains_key(conversation);
             if !waits {
@@ -77,8 +77,8 @@ impl Service {
         after
     }
 
-    /// The next `sync`, if something is missing and the edge may be asked now.
-    pub(super) fn next_sync(&mut self, live: &mut Live, now: Instant) -> Option<Request> {
+    /// Builds the next `sync` request, if anything is missing and the backoff has expired.
+    pub(super) fn next_sync(&mut self, live: &mut SessionState, now: Instant) -> Option<Request> {
         if !self.may_sync() || now < live.syncs.not_before {
             return None;
         }
@@ -91,8 +91,13 @@ impl Service {
         Some(Request { id: Some(format!("s{id}")), body: RequestBody::Sync { after } })
     }
 
-    /// A `sync` is answered: all messages up to these heads have been sent.
-    pub(super) fn sync_done(&mut self, id: Option<u64>, done: &SyncDonePayload, live: &mut Live) {
+    /// Handles `sync.done`, which confirms that all messages up to the given heads have been sent.
+    pub(super) fn sync_done(
+        &mut self,
+        id: Option<u64>,
+        done: &SyncDonePayload,
+        live: &mut SessionState,
+    ) {
         let asked = id.and_then(|id| live.syncs.open.remove(&id)).unwrap_or_default();
         for (conversation, after) in asked {
             let by_ver = matches!(after, SyncAfter::Ver(_));
@@ -107,8 +112,8 @@ impl Service {
         }
     }
 
-    /// The client has all messages of a conversation, or asks again. What of its other changes was
-    /// missed is asked for, or delivered.
+    /// Requests or delivers a conversation's missed non-message changes. Does nothing while
+    /// messages are still missing.
     fn changes_answered(
         &mut self,
         conversation: ConversationId,
@@ -119,11 +124,11 @@ impl Service {
             return;
         }
         match self.changes.entry(conversation).or_default().answered(head_seq, head_ver, by_ver) {
-            Answered::Ask(after_ver) => {
+            SyncOutcome::RequestChanges(after_ver) => {
                 self.pending_changes.insert(conversation, after_ver);
             }
-            Answered::Whole { changes, is_cut } => {
-                if is_cut {
+            SyncOutcome::Complete { changes, is_truncated } => {
+                if is_truncated {
                     self.emit(Event::Outdated { conversation });
                 }
                 changes.into_iter().for_each(|change| self.emit(change));
@@ -131,21 +136,21 @@ impl Service {
         }
     }
 
-    /// A `sync` that failed for now is asked again, later. One that failed for good costs only the
-    /// conversation that it is about.
+    /// Handles a rejected `sync`. Transient failures are retried later. A permanent failure drops
+    /// only the conversation that caused it.
     pub(super) fn sync_refused(
         &mut self,
         id: u64,
         envelope: &Envelope<()>,
         error: &ErrorPayload,
-        live: &mut Live,
+        live: &mut SessionState,
     ) {
         let about = envelope.conversation_id.as_deref().and_then(|text| text.parse().ok());
-        // A `resume` that is refused leaves everything to a `sync`, at once.
+        // A rejected `resume` immediately falls back to a `sync`.
         let is_resume = live.syncs.resume == Some(id) && about.is_none();
         let retry = is_resume || error.code.is_retryable() || error.code == ErrorCode::Internal;
         let asked = match about {
-            // The rest of this `sync` goes on.
+            // The other conversations in this `sync` are unaffected.
             Some(conversation) => {
                 let asked = live.syncs.open.get_mut(&id);
                 let after = asked.and_then(|asked| asked.remove(&conversation));
@@ -175,7 +180,8 @@ impl Service {
         live.syncs.not_before = Instant::now() + pause;
     }
 
-    /// Applies a change to the order of one conversation, and delivers what became deliverable.
+    /// Applies `what` to a conversation's message order and delivers any messages that become
+    /// deliverable.
     pub(super) fn settle(
         &mut self,
         conversation: ConversationId,
@@ -186,7 +192,7 @@ impl Service {
         while let Some((seq, message)) = order.pop() {
             if self.events.push(Event::Message { conversation, message }).is_err() {
                 order.put_back(seq);
-                // Asked for when the reader has made room.
+                // The message is requested again once the reader has made room.
                 self.starved = true;
                 self.pending_syncs.insert(conversation);
                 return;

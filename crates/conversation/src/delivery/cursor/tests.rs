@@ -1,4 +1,4 @@
-//! A client that comes and goes with nothing but its cursor, and owners whose clocks differ.
+//! Tests with a client that reconnects using only its cursor, and shard owners with skewed clocks.
 
 use proptest::prelude::*;
 use wire::{ConversationKind, RegionId, ShardId, ZoneId};
@@ -16,11 +16,11 @@ fn conversation(n: usize) -> ConversationId {
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Commit(usize),
-    /// Time passes, milliseconds.
+    /// Advances time by this many milliseconds.
     Wait(u64),
     /// The session sends the next change of this conversation, if there is one.
     Send(usize),
-    /// The client goes, and comes again with the cursor that it had last.
+    /// The client disconnects and reconnects with its latest cursor.
     Reconnect,
 }
 
@@ -31,9 +31,9 @@ struct Bench {
     tracker: Tracker,
     /// The `ver` that the session sends next.
     next: [u64; CONVERSATIONS],
-    /// The last `ver` of each when the session began.
+    /// The last `ver` of each conversation when the session started.
     heads: [u64; CONVERSATIONS],
-    /// What the client has of each.
+    /// The changes that the client has received in each conversation.
     has: [Vec<u64>; CONVERSATIONS],
 }
 
@@ -86,8 +86,8 @@ impl Bench {
         self.note_caught_up();
     }
 
-    /// The session sends in any order. When it has sent what was there as it began, it is caught
-    /// up.
+    /// The session sends in any order. It has caught up once it has sent every change that existed
+    /// when it started.
     fn note_caught_up(&mut self) {
         if self.heads.iter().zip(self.next).all(|(head, next)| next > *head) {
             self.tracker.caught_up();
@@ -126,7 +126,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
     #[test]
-    fn a_client_that_comes_again_with_its_cursor_gets_every_change_once_and_in_order(
+    fn a_client_reconnecting_with_its_cursor_receives_every_change_once_and_in_order(
         skews in proptest::array::uniform3(-60_000..60_000i64),
         steps in steps(),
     ) {
@@ -139,7 +139,7 @@ proptest! {
             for _ in 0..100 {
                 bench.send(n);
             }
-            // Of each there was one change before it came first.
+            // Each conversation had one change before the client first connected.
             let expected: Vec<_> = (2..=bench.logs[n].len() as u64).collect();
             prop_assert_eq!(&bench.has[n], &expected);
         }
@@ -147,7 +147,7 @@ proptest! {
 }
 
 #[test]
-fn a_conversation_that_is_quiet_is_not_named_and_one_whose_history_forked_is_searched() {
+fn a_quiet_conversation_is_not_listed_and_a_forked_one_is_searched() {
     let change = |ver, epoch, ts_ms| ChangeAt { ver, epoch: Epoch(epoch), ts_ms };
     let (quiet, busy) = (conversation(1), conversation(2));
     let heads = [(quiet, change(900, 1, 5)), (busy, change(7, 1, 999_999))];
@@ -157,7 +157,7 @@ fn a_conversation_that_is_quiet_is_not_named_and_one_whose_history_forked_is_sea
     let cursor = tracker.cursor();
     assert_eq!(cursor.missing(&quiet, change(900, 1, 5)), Missing::Nothing);
     assert_eq!(cursor.missing(&busy, change(9, 2, 1_000_001)), Missing::After(8));
-    let has = Has::Term(Epoch(2));
+    let has = ReceivedUpTo::Term(Epoch(2));
     assert_eq!(cursor.missing(&busy, change(6, 3, 1_000_001)), Missing::Search { up_to: 6, has });
     assert!(has.includes(change(5, 1, 0)) && !has.includes(change(6, 3, 0)));
 }

@@ -1,17 +1,18 @@
-//! How a subscriber leaves the live events for a backfill, and rejoins them.
+//! Pausing a subscriber for a backfill, and resuming live delivery afterwards.
 
 use std::collections::VecDeque;
 
 use super::Watched;
 use crate::delivery::subscriber::State;
 use crate::delivery::{
-    Delivered, Effect, Outboxes, Pause, Place, Progress, Pushed, Rejoined, Subscriber, SubscriberId,
+    ChangePosition, Delivered, Effect, Outboxes, Pause, Progress, Pushed, Rejoined, Subscriber,
+    SubscriberId,
 };
 use crate::edge_cursor::EdgeCursor;
 
 impl<S: Subscriber, E: Delivered> Watched<S, E> {
-    /// Takes a subscriber off the live events, because it is to be brought what it missed. None: it
-    /// is not subscribed.
+    /// Pauses live delivery to a subscriber so that it can be sent the changes it missed. Returns
+    /// `None` if it is not subscribed.
     pub fn pause(&mut self, id: SubscriberId) -> Option<Pause> {
         let Some(at) = self.position(id) else {
             let waiting = self.waiting.iter_mut().find(|waiting| waiting.who.id() == id)?;
@@ -26,7 +27,7 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
                 self.recent.get_or_insert_default();
                 Some(Pause::At(place))
             }
-            // Which message stands where it begins is told by the first change that it gets.
+            // The seq at the subscriber's start position becomes known with its first change.
             (State::Live | State::After(_), _) => {
                 subscriber.pause = true;
                 Some(Pause::Pending)
@@ -35,7 +36,7 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
         }
     }
 
-    /// Pauses those who wanted it, as far as it can be told now what they have.
+    /// Pauses the subscribers with a pending pause whose position is now known.
     pub(super) fn pause_pending(&mut self, effects: &mut Vec<Effect<S>>) {
         let Some(have) = self.place else { return };
         for subscriber in &mut self.subscribers {
@@ -48,8 +49,8 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
         }
     }
 
-    /// A paused subscriber asks to be live again, with what came meanwhile, if that is at hand.
-    /// `progress` follows.
+    /// Tries to resume live delivery to a paused subscriber, first queueing the buffered changes
+    /// that arrived during the backfill. Updates `progress` accordingly.
     pub fn rejoin(
         &mut self,
         id: SubscriberId,
@@ -65,7 +66,7 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
         if let Some(to) = subscriber.take_resume_at(progress) {
             *progress = Progress::from(to);
         }
-        // The feed brings that term, too: rejoining before would deliver it twice.
+        // The feed has yet to deliver that term. Rejoining now would deliver its changes twice.
         let known = self.cursor.as_ref().and_then(EdgeCursor::epoch);
         if known.is_some_and(|known| progress.is_beyond(known)) {
             return Rejoined::Missing;
@@ -81,7 +82,7 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
             if event.ver() <= have.ver {
                 continue;
             }
-            // What is at hand is of a lost history if the backfill has met a later one.
+            // If the backfill has reached a later term, the buffered change was lost in a fork.
             let is_lost = progress.is_beyond(event.epoch());
             if is_lost {
                 return Rejoined::Missing;
@@ -91,7 +92,7 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
                 return Rejoined::Missing;
             }
             let seq = event.seqs().map_or(have.seq, |seqs| seqs.after);
-            have = Place { ver: event.ver(), seq };
+            have = ChangePosition { ver: event.ver(), seq };
             if event.removes(subscriber.who.user()) {
                 match subscriber.readds.after(event.ver()) {
                     Some(readd) => have.ver = readd,
@@ -109,7 +110,7 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
             return Rejoined::Gone;
         }
         if have.ver < self.head_ver || progress.is_short() {
-            // The owner has named more, or the client knows more, and it is not here yet.
+            // The owner or the client has reported changes that have not arrived yet.
             return Rejoined::Missing;
         }
         let is_ahead = have.ver > cursor;

@@ -8,13 +8,13 @@ use super::*;
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 const BEGIN_MS: u64 = 1_700_000_000_000;
 
-/// A user's conversations with all their messages, and what the user's stream is told of them.
+/// A user's conversations with all their messages, and the inbox built from their activity notes.
 #[derive(Default)]
 struct Chats {
-    /// When each message was ordered, from the first.
+    /// The time of each message, oldest first.
     sent_ms: BTreeMap<ConversationId, Vec<u64>>,
     inbox: Arc<Inbox>,
-    /// Heads read so far.
+    /// Number of heads read so far.
     reads: usize,
 }
 
@@ -22,7 +22,7 @@ fn id(n: u16) -> ConversationId {
     let shard =
         ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
     let mut unique = [7; 16];
-    // Neither the order of ids nor that of their days is that of the numbers.
+    // Scramble `n` so that neither the IDs nor their day offsets follow its order.
     unique[..2].copy_from_slice(&n.wrapping_mul(40_503).to_be_bytes());
     unique[4..8].copy_from_slice(&u32::from(n).wrapping_mul(2_654_435_761).to_be_bytes());
     ConversationId { kind: ConversationKind::Group, shard, unique }
@@ -40,12 +40,12 @@ impl Chats {
         let before_ms = sent.last().copied().unwrap_or_default();
         sent.push(now_ms);
         let seq = sent.len() as u64;
-        if activity::is_told(&id, seq, now_ms, before_ms) {
-            Arc::make_mut(&mut self.inbox).note(&activity::told(id, seq, now_ms));
+        if activity::should_notify(&id, seq, now_ms, before_ms) {
+            Arc::make_mut(&mut self.inbox).note(&activity::note_for(id, seq, now_ms));
         }
     }
 
-    /// Reads a page; the stream learns what the search has learned.
+    /// Reads a page and applies the notes that the search produced to the inbox.
     fn page(
         &mut self,
         after: Option<InboxCursor>,
@@ -77,7 +77,7 @@ impl Chats {
         Arc::make_mut(&mut self.inbox).configure(&configured);
     }
 
-    /// The order of the inbox now.
+    /// Returns the expected current order of the inbox.
     fn order(&self) -> Vec<ConversationId> {
         let active = |id: &ConversationId| {
             let joined_ms = self.inbox.joins()[id].joined_ms;
@@ -97,8 +97,9 @@ fn ids(lines: &[InboxItem]) -> Vec<ConversationId> {
 
 proptest! {
     #[test]
-    fn all_pages_are_in_the_order_that_was_at_the_first_while_messages_arrive(
-        // Conversation, time since the last event, whether the user joins (again).
+    fn paging_keeps_the_order_of_the_first_page_while_messages_arrive(
+        // Each tuple is (conversation, time since the previous event, whether the user joins or
+        // rejoins).
         past in proptest::collection::vec((0..30_u16, 1..DAY_MS / 4, any::<bool>()), 1..200),
         meanwhile in proptest::collection::vec((0..40_u16, 1..DAY_MS / 40), 0..60),
         pinned in proptest::collection::vec(0..30_u16, 0..6),
@@ -138,7 +139,7 @@ proptest! {
 }
 
 #[test]
-fn a_page_of_ten_thousand_short_conversations_reads_its_own_heads_and_no_others() {
+fn a_page_of_ten_thousand_short_conversations_reads_only_its_own_heads() {
     let mut chats = Chats::default();
     for n in 0..10_000 {
         chats.join(id(n), BEGIN_MS + u64::from(n) * 10);
@@ -161,7 +162,7 @@ fn busy_conversations_are_read_only_if_they_may_be_on_the_page() {
     for n in 0..10_000 {
         chats.join(id(n), BEGIN_MS);
     }
-    // A hundred conversations a day, ten messages in each.
+    // One hundred conversations per day, with ten messages each.
     for day in 1..=days {
         for message in 0..10 {
             for n in (day - 1) * 100..day * 100 {
@@ -177,7 +178,7 @@ fn busy_conversations_are_read_only_if_they_may_be_on_the_page() {
 }
 
 #[test]
-fn what_an_older_version_did_not_write_is_read_once() {
+fn heads_of_rows_from_an_older_version_are_read_only_once() {
     let mut chats = Chats::default();
     let inbox = Arc::make_mut(&mut chats.inbox);
     for n in 0..3_000 {

@@ -1,4 +1,4 @@
-//! Edits, deletions, reactions, replies in a thread.
+//! Tests for edits, deletions, reactions and thread replies.
 
 use wire::change::Reacted;
 use wire::command::Amendment;
@@ -22,7 +22,8 @@ fn react(name: &str, seq: u64, emoji: &str, active: bool) -> Command {
     amend(name, seq, Amendment::React { emoji: emoji.into(), active })
 }
 
-/// As an owner: what a decision needs is read first, here from the changes so far.
+/// Runs a command as a shard owner does, first loading any required message from the changes in
+/// `log`.
 pub(super) fn ask(
     group: &mut Conversation,
     log: &mut Vec<Recorded>,
@@ -41,7 +42,7 @@ pub(super) fn ask(
     decision
 }
 
-pub(super) fn read(log: &[Recorded], needed: &Needed) -> LoadedMessage {
+pub(super) fn read(log: &[Recorded], needed: &RequiredMessage) -> LoadedMessage {
     let mut loaded = LoadedMessage::default();
     for change in log {
         match &change.event {
@@ -67,7 +68,7 @@ pub(super) fn read(log: &[Recorded], needed: &Needed) -> LoadedMessage {
     loaded
 }
 
-/// `ann` owns it, `bob` is a member; each has sent a message.
+/// Returns a group in which `ann` (the owner) and `bob` have each sent one message, and its log.
 fn talk() -> (Conversation, Vec<Recorded>) {
     let (mut group, mut log) = (group(), Vec::new());
     ask(&mut group, &mut log, "ann", send("a-1", "hello"));
@@ -86,14 +87,14 @@ fn revised(decision: &Decision) -> Message {
 }
 
 #[test]
-fn authors_edit_their_messages_and_nobody_else_does() {
+fn only_the_author_can_edit_a_message() {
     let (mut group, mut log) = talk();
     let edited = ask(&mut group, &mut log, "bob", edit("e-1", 2, "hello"));
     let message = revised(&edited);
     assert_eq!((message.seq, message.draft.body.text()), (2, Some("hello")));
     assert_eq!(message.draft.client_msg_id.as_str(), "b-1", "it stays the same message");
     assert_eq!((ack(&edited).seq, ack(&edited).ver), (2, 4));
-    assert_eq!(group.head_seq(), 2, "an edit is no message");
+    assert_eq!(group.head_seq(), 2, "an edit does not get a new seq");
     assert_eq!(
         code(ask(&mut group, &mut log, "ann", edit("e-2", 2, "no"))),
         ErrorCode::Forbidden,
@@ -106,7 +107,7 @@ fn authors_edit_their_messages_and_nobody_else_does() {
 }
 
 #[test]
-fn a_repeated_change_is_one_change_and_names_are_shared_with_messages() {
+fn a_repeated_amendment_is_deduplicated_and_shares_its_id_space_with_sends() {
     let (mut group, mut log) = talk();
     let first = ack(&ask(&mut group, &mut log, "bob", edit("e-1", 2, "hello")));
     let again = ack(&ask(&mut group, &mut log, "bob", edit("e-1", 2, "hello")));
@@ -119,7 +120,7 @@ fn a_repeated_change_is_one_change_and_names_are_shared_with_messages() {
     assert_eq!(
         (resent.seq, resent.duplicate),
         (2, true),
-        "an edited message is still the one sent"
+        "an edited message still matches the original send"
     );
 }
 
@@ -132,7 +133,7 @@ fn a_retry_of_an_edited_message_is_recognised_from_its_row() {
 }
 
 #[test]
-fn an_edit_keeps_the_attachments_and_a_deletion_names_them() {
+fn an_edit_keeps_the_attachments_and_a_deletion_lists_them() {
     let (mut group, mut log) = talk();
     let attachments = vec![wire::message::Attachment::unresolved("med_1")];
     let picture = Draft { attachments: attachments.clone(), ..draft("b-2", "") };
@@ -145,13 +146,13 @@ fn an_edit_keeps_the_attachments_and_a_deletion_names_them() {
 }
 
 #[test]
-fn a_deleted_message_keeps_its_place_and_nothing_else() {
+fn a_deleted_message_keeps_its_seq_and_loses_its_content() {
     let (mut group, mut log) = talk();
     ask(&mut group, &mut log, "ann", react("r-1", 2, "👍", true));
     assert_eq!(
         code(ask(&mut group, &mut log, "bob", delete("d-1", 1))),
         ErrorCode::Forbidden,
-        "another's, without a role"
+        "an ordinary member cannot delete another user's message"
     );
     let message = revised(&ask(&mut group, &mut log, "ann", delete("d-2", 2)));
     assert_eq!((message.seq, message.draft.body.text()), (2, Some("")));
@@ -164,7 +165,7 @@ fn a_deleted_message_keeps_its_place_and_nothing_else() {
 }
 
 #[test]
-fn an_author_who_was_removed_edits_no_more() {
+fn a_removed_author_can_no_longer_edit() {
     let (mut group, mut log) = talk();
     let remove =
         UserCommand::ChangeMembers { add: vec![], remove: vec![user("bob")], roles: vec![] };
@@ -196,7 +197,7 @@ fn a_reaction_counts_each_user_once() {
     };
     assert_eq!(count("ann", "1", "👍", true), Some(1));
     assert_eq!(count("bob", "1", "👍", true), Some(2));
-    assert_eq!(count("bob", "2", "👍", true), Some(2), "it is so already");
+    assert_eq!(count("bob", "2", "👍", true), Some(2), "the request changes nothing");
     assert_eq!(count("bob", "3", "🎉", true), Some(1));
     assert_eq!(count("ann", "2", "👍", false), Some(1));
     assert_eq!(count("ann", "3", "👍", false), Some(1));
@@ -206,7 +207,7 @@ fn a_reaction_counts_each_user_once() {
 }
 
 #[test]
-fn reactions_have_their_limits() {
+fn reaction_limits_are_enforced() {
     let (mut group, mut log) = talk();
     for n in 0..REACTION_KINDS {
         let name = format!("r-{n}");
@@ -220,7 +221,7 @@ fn reactions_have_their_limits() {
     assert_eq!(refused("\u{1b}[2J"), ErrorCode::BadRequest);
     assert_eq!(refused(&"x".repeat(EMOJI_BYTES + 1)), ErrorCode::TooLarge);
     let decision = ask(&mut group, &mut log, "bob", react("y", 1, "r-7", true));
-    assert!(matches!(decision, Decision::Commit(_)), "a kind that is there takes more users");
+    assert!(matches!(decision, Decision::Commit(_)), "more users can add an existing reaction");
 }
 
 #[test]
@@ -239,7 +240,7 @@ fn replies_in_a_thread_are_numbered_and_threads_do_not_nest() {
 }
 
 #[test]
-fn what_was_read_before_something_was_forgotten_does_not_count() {
+fn a_read_started_before_an_eviction_is_discarded() {
     let (mut group, mut log) = talk();
     for n in 3..=80 {
         ask(&mut group, &mut log, "ann", send(&format!("a-{n}"), "x"));
@@ -252,7 +253,10 @@ fn what_was_read_before_something_was_forgotten_does_not_count() {
     }
     group.forget_messages(group.head_ver() - 1);
     group.load_message(generation, &needed, old);
-    assert!(group.needs_message(&actor("bob"), &slow).is_some(), "it lacks a reaction");
+    assert!(
+        group.needs_message(&actor("bob"), &slow).is_some(),
+        "the stale read is missing a reaction"
+    );
     let decision = ask(&mut group, &mut log, "bob", slow);
     let Decision::Commit(changes) = &decision else { panic!("{decision:?}") };
     assert!(matches!(&changes[0].event, Event::Reacted(reacted) if reacted.count == 2));
@@ -262,9 +266,9 @@ fn what_was_read_before_something_was_forgotten_does_not_count() {
 }
 
 #[test]
-fn what_was_stranded_comes_back_on_the_message_as_it_is_now() {
+fn a_stranded_amendment_is_applied_to_the_current_message() {
     let (mut lost, mut log) = talk();
-    // The fork is before message 2: here it is recovered as message 3.
+    // The fork precedes message 2, which is recovered here as message 3.
     let mut here = group();
     run(&mut here, "ann", send("a-1", "hello"));
     run(&mut here, "ann", send("a-2", "meanwhile"));
@@ -294,7 +298,7 @@ fn what_was_stranded_comes_back_on_the_message_as_it_is_now() {
 }
 
 #[test]
-fn a_tenant_says_how_long_a_message_may_be_edited() {
+fn a_tenant_can_limit_the_edit_window() {
     let (mut group, mut log) = talk();
     let first = ask(&mut group, &mut log, "bob", edit("e-1", 2, "hello"));
     let until = |ms| DecisionContext { edit_window_ms: Some(1_000), ..moment(NOW + ms, 1) };
@@ -302,5 +306,8 @@ fn a_tenant_says_how_long_a_message_may_be_edited() {
     assert!(matches!(at(999, edit("e-2", 2, "in time")), Decision::Commit(_)));
     assert_eq!(code(at(1_000, edit("e-2", 2, "late"))), ErrorCode::Forbidden);
     assert_eq!(ack(&at(1_000, edit("e-1", 2, "hello"))).ver, ack(&first).ver, "a retry");
-    assert!(matches!(at(1_000, delete("d-1", 2)), Decision::Commit(_)), "that is no edit");
+    assert!(
+        matches!(at(1_000, delete("d-1", 2)), Decision::Commit(_)),
+        "the edit window does not apply to deletions"
+    );
 }

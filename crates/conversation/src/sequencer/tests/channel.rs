@@ -3,9 +3,9 @@ use wire::limits::CHANNEL_MEMBERS;
 use wire::signal::Signal;
 
 use super::*;
-use crate::receipts::Said;
+use crate::receipts::ReportedReceipt;
 
-/// `ann` owns it; `bob` and `cat` read.
+/// Returns a channel with `ann` as its owner and `bob` and `cat` as readers.
 fn channel() -> Conversation {
     let mut channel = Conversation::empty(id(ConversationKind::Channel, [7; 16]));
     let members = vec![user("bob"), user("cat")];
@@ -22,7 +22,7 @@ fn promote(name: &str) -> UserCommand {
 }
 
 #[test]
-fn only_admins_post_in_a_channel_until_they_say_otherwise() {
+fn only_admins_can_post_in_a_channel_by_default() {
     let mut channel = channel();
     assert_eq!(code(run(&mut channel, "bob", send("b1", "hi"))), ErrorCode::Forbidden);
     assert_eq!(ack(&run(&mut channel, "ann", send("a1", "hi"))).seq, 1);
@@ -32,20 +32,21 @@ fn only_admins_post_in_a_channel_until_they_say_otherwise() {
 }
 
 #[test]
-fn a_reader_of_a_channel_learns_of_no_other() {
+fn a_channel_reader_cannot_discover_other_readers() {
     let mut channel = channel();
     let view = channel.view(REGION, Some(&user("bob")), None);
     let shown: Vec<_> = view.members.iter().map(|member| member.user_id.as_str()).collect();
     assert_eq!((shown, view.member_count, view.members_next), (vec!["bob"], 3, None));
     let [member, stranger] = ["cat", "eve"].map(|name| run(&mut channel, "bob", promote(name)));
-    assert_eq!(member, stranger, "a refusal does not tell who is in");
+    assert_eq!(member, stranger, "the error does not reveal membership");
 }
 
 #[test]
-fn a_channel_keeps_a_read_cursor_for_its_user_alone() {
+fn read_cursors_in_a_channel_are_private() {
     let mut channel = channel();
-    let mut say =
-        |read| channel.receive_receipt(&actor("bob"), Said { read, seq: 1, private: false }, 1);
+    let mut say = |read| {
+        channel.receive_receipt(&actor("bob"), ReportedReceipt { read, seq: 1, private: false }, 1)
+    };
     assert_eq!(say(false), None);
     let news = say(true).unwrap();
     assert_eq!(news.receipts.iter().map(|it| it.read).collect::<Vec<_>>(), [true]);
@@ -56,7 +57,7 @@ fn a_channel_keeps_a_read_cursor_for_its_user_alone() {
 }
 
 #[test]
-fn a_channel_goes_to_an_admin_and_never_to_a_reader() {
+fn channel_ownership_passes_to_an_admin_and_never_to_a_reader() {
     let mut channel = channel();
     assert_eq!(code(run(&mut channel, "ann", UserCommand::Leave)), ErrorCode::BadRequest);
     run(&mut channel, "ann", promote("cat"));
@@ -65,7 +66,7 @@ fn a_channel_goes_to_an_admin_and_never_to_a_reader() {
 }
 
 #[test]
-fn a_channel_takes_a_million_members_and_no_more() {
+fn a_channel_is_limited_to_a_million_members() {
     let mut channel = channel();
     let conversation = channel.id();
     let row = |n| {

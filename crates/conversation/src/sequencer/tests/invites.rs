@@ -1,4 +1,4 @@
-//! Invite links.
+//! Tests for invite links.
 
 use wire::InviteKey;
 use wire::change::{JoinPolicy, Setting};
@@ -29,7 +29,7 @@ fn later(group: &Conversation, ms: u64, by: &str, command: Command) -> Decision 
 }
 
 #[test]
-fn an_invite_lets_in_as_many_as_it_says_and_counts_nobody_twice() {
+fn an_invite_enforces_its_use_limit_and_counts_each_user_once() {
     let mut group = group();
     let made = run(&mut group, "ann", invite(1, Some(2)));
     let Decision::Commit(changes) = &made else { panic!("{made:?}") };
@@ -38,7 +38,11 @@ fn an_invite_lets_in_as_many_as_it_says_and_counts_nobody_twice() {
     assert_eq!(again, Decision::Already(Outcome::Invited { expires_at_ms: NOW + HOUR }));
 
     let already = Decision::Already(Outcome::View { created: false });
-    assert_eq!(run(&mut group, "bob", join(1)), already, "a member uses nothing up");
+    assert_eq!(
+        run(&mut group, "bob", join(1)),
+        already,
+        "an existing member does not consume a use"
+    );
     run(&mut group, "cat", join(1));
     assert_eq!(run(&mut group, "cat", join(1)), already);
     run(&mut group, "dan", join(1));
@@ -49,7 +53,7 @@ fn an_invite_lets_in_as_many_as_it_says_and_counts_nobody_twice() {
 }
 
 #[test]
-fn a_code_that_is_worth_nothing_says_nothing() {
+fn an_invalid_code_reveals_nothing() {
     let mut group = group();
     run(&mut group, "ann", invite(1, None));
     let refusal =
@@ -68,14 +72,18 @@ fn a_code_that_is_worth_nothing_says_nothing() {
     assert_eq!(refusal(&group, &actor("eve"), 1), wrong, "revoked");
     run(&mut group, "ann", invite(3, None));
     run(&mut group, "ann", UserCommand::Leave);
-    assert_eq!(refusal(&group, &actor("eve"), 3), wrong, "whoever made it is gone");
+    assert_eq!(refusal(&group, &actor("eve"), 3), wrong, "the invite's creator has left");
     let back = UserCommand::ChangeMembers { add: vec![user("ann")], remove: vec![], roles: vec![] };
     assert!(matches!(run(&mut group, "bob", back), Decision::Commit(_)));
-    assert_eq!(refusal(&group, &actor("eve"), 3), wrong, "it does not come back with them");
+    assert_eq!(
+        refusal(&group, &actor("eve"), 3),
+        wrong,
+        "the invite stays invalid after its creator rejoins"
+    );
 }
 
 #[test]
-fn an_invite_ends_when_its_time_is_over() {
+fn an_invite_expires_after_its_ttl() {
     let mut group = group();
     run(&mut group, "ann", invite(1, None));
     assert!(matches!(later(&group, HOUR - 1, "cat", join(1)), Decision::Commit(_)));
@@ -87,7 +95,7 @@ fn an_invite_ends_when_its_time_is_over() {
 }
 
 #[test]
-fn members_make_invites_where_the_group_says_so_and_only_a_few() {
+fn members_can_create_a_few_invites_if_the_join_policy_allows_it() {
     let mut group = group();
     assert_eq!(code(run(&mut group, "bob", invite(1, None))), ErrorCode::Forbidden);
     let link = UserCommand::ChangeSettings(vec![Setting::JoinPolicy(JoinPolicy::Link)]);
@@ -111,7 +119,7 @@ fn members_make_invites_where_the_group_says_so_and_only_a_few() {
 }
 
 #[test]
-fn whoever_joined_in_a_lost_region_is_in_again_and_counted_once() {
+fn a_join_from_a_lost_region_is_recovered_and_counted_once() {
     let (mut lost, mut here) = (group(), group());
     let made = run(&mut lost, "ann", invite(1, Some(2)));
     let joined = run(&mut lost, "cat", join(1));

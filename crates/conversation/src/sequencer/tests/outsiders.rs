@@ -1,4 +1,4 @@
-//! Hooks post and moderators delete, though they are no members.
+//! Tests that hooks can post and moderators can delete without being members.
 
 use wire::DeviceId;
 use wire::client::event::MessagePayload;
@@ -28,7 +28,7 @@ fn a_post_of_a_hook_is_deduplicated_like_a_send() {
 }
 
 #[test]
-fn only_a_hook_has_a_username_and_deletion_takes_it_away() {
+fn only_a_hook_has_a_username_and_deletion_removes_it() {
     let shown = |name: &str, command: Command, keep: fn(Message) -> Message| {
         let by = Actor { device: Some(DeviceId::new("CI").unwrap()), ..actor(name) };
         let Decision::Commit(changes) = group().decide(moment(NOW, 1), &by, command, None) else {
@@ -58,7 +58,7 @@ fn a_moderator_removes_a_message_once() {
 }
 
 #[test]
-fn another_tenant_neither_posts_nor_removes() {
+fn another_tenant_can_neither_post_nor_remove() {
     let mut group = group();
     run(&mut group, "ann", send("a", "hello"));
     let stranger = Actor { tenant: TenantId::new("other").unwrap(), ..actor("hook:1") };

@@ -1,4 +1,4 @@
-//! What a user says of themself and wants, and whom they block.
+//! Tests for a user's profile, settings and blocks.
 
 use wire::change::{Blocked, Joined, StreamPosition};
 use wire::command::Amendment;
@@ -14,7 +14,7 @@ fn stream() -> Conversation {
     Conversation::empty(id(ConversationKind::User, key))
 }
 
-/// Of `ann` and `bob`, not yet opened.
+/// Returns the unopened direct conversation of `ann` and `bob`.
 fn direct() -> Conversation {
     let key = ConversationId::direct_key(&actor("ann").tenant, &user("ann"), &user("bob"));
     Conversation::empty(id(ConversationKind::Direct, key))
@@ -44,7 +44,7 @@ fn joined(n: u8) -> MeshCommand {
     MeshCommand::NoteJoined { conversation, name: None, joined_seq: 1, at_ver: 1 }
 }
 
-/// As the next owner loads it, after it has gone through these decisions.
+/// Returns the conversation as the next shard owner would load it after these decisions.
 pub(super) fn taken_over(id: ConversationId, decisions: Vec<Decision>) -> Conversation {
     let changes = decisions.into_iter().flat_map(|decision| match decision {
         Decision::Commit(changes) => changes,
@@ -62,7 +62,7 @@ pub(super) fn taken_over(id: ConversationId, decisions: Vec<Decision>) -> Conver
 }
 
 #[test]
-fn a_profile_founds_its_users_stream_and_the_same_again_changes_nothing() {
+fn a_profile_change_creates_the_user_stream_and_repeating_it_changes_nothing() {
     let mut stream = stream();
     let Decision::Commit(changes) = run(&mut stream, "ann", named("Ann")) else {
         panic!("not committed")
@@ -84,7 +84,7 @@ fn a_profile_founds_its_users_stream_and_the_same_again_changes_nothing() {
 }
 
 #[test]
-fn a_block_is_kept_with_the_place_where_it_was_said() {
+fn a_block_records_the_position_at_which_it_was_made() {
     let mut stream = stream();
     run(&mut stream, "ann", named("Ann"));
     let since = StreamPosition { epoch: Epoch(1), ver: 3 };
@@ -95,7 +95,11 @@ fn a_block_is_kept_with_the_place_where_it_was_said() {
     let again = run(&mut stream, "ann", block("bob", true));
     assert_eq!(again, Decision::Already(Outcome::Blocked(Some(since))));
     let never = run(&mut stream, "ann", block("cem", false));
-    assert_eq!(never, Decision::Already(Outcome::Blocked(None)), "no trace of a stranger");
+    assert_eq!(
+        never,
+        Decision::Already(Outcome::Blocked(None)),
+        "unblocking a user who was never blocked records nothing"
+    );
     assert_eq!(code(run(&mut stream, "ann", block("ann", true))), ErrorCode::BadRequest);
     assert_eq!(stream.person().view(true).private.unwrap().blocked, [user("bob")]);
     assert_eq!(stream.person().view(false).private, None);
@@ -108,14 +112,14 @@ fn a_block_is_kept_with_the_place_where_it_was_said() {
 }
 
 #[test]
-fn who_is_blocked_opens_no_direct_conversation_and_sends_nothing() {
+fn a_blocked_user_cannot_open_or_send_to_the_direct_conversation() {
     let open = |with: &str| UserCommand::OpenDirect { with: user(with) };
     let mut direct = direct();
     let noted = run(&mut direct, "ann", note("bob", true, 1, 5));
     assert_eq!(code(run(&mut direct, "bob", open("ann"))), ErrorCode::Blocked);
     let opened = run(&mut direct, "ann", open("bob"));
     let sent = run(&mut direct, "ann", send("a1", "hello"));
-    assert!(matches!(sent, Decision::Commit(_)), "the other way is open");
+    assert!(matches!(sent, Decision::Commit(_)), "the blocking user can still send");
     let mut next = taken_over(direct.id(), vec![noted, opened, sent]);
     for direct in [&mut direct, &mut next] {
         assert_eq!(code(run(direct, "bob", send("b1", "hi"))), ErrorCode::Blocked);
@@ -129,7 +133,10 @@ fn who_is_blocked_opens_no_direct_conversation_and_sends_nothing() {
         assert!(matches!(run(direct, "bob", send("b1", "hi")), Decision::Commit(_)));
         run(direct, "ann", note("bob", true, 1, 7));
         let retry = run(direct, "bob", send("b1", "hi"));
-        assert!(ack(&retry).duplicate, "what was acknowledged before stays so");
+        assert!(
+            ack(&retry).duplicate,
+            "a send acknowledged before the block is still acknowledged"
+        );
     }
 }
 
@@ -142,14 +149,14 @@ fn a_late_note_of_a_block_changes_nothing_even_after_a_region_was_lost() {
         assert!(matches!(late, Decision::Already(_)));
     }
     assert!(direct.is_blocked(&user("bob")) && !direct.is_blocked(&user("ann")));
-    // The stream began again at a lower number.
+    // After a fork, the stream continues in a new epoch at a lower `ver`.
     run(&mut direct, "ann", note("bob", false, 2, 4));
     assert!(!direct.is_blocked(&user("bob")));
     assert_eq!(code(run(&mut direct, "cem", note("bob", true, 3, 1))), ErrorCode::BadRequest);
 }
 
 #[test]
-fn a_stranded_block_comes_back_unless_the_user_has_said_something_later() {
+fn a_stranded_block_is_recovered_unless_the_user_changed_it_later() {
     let stranded = |ver, active| {
         let since = StreamPosition { epoch: Epoch(1), ver };
         let event = Event::Blocked(Blocked { by: user("ann"), user: user("bob"), active, since });
@@ -171,7 +178,7 @@ fn a_stranded_block_comes_back_unless_the_user_has_said_something_later() {
 }
 
 #[test]
-fn a_user_wants_something_only_of_conversations_they_are_in() {
+fn a_user_can_configure_only_conversations_they_are_in() {
     let mut stream = stream();
     assert_eq!(code(run(&mut stream, "ann", pin(1, true))), ErrorCode::NotAMember);
     let mut decisions =
@@ -193,7 +200,7 @@ fn a_user_wants_something_only_of_conversations_they_are_in() {
 }
 
 #[test]
-fn what_a_user_wants_of_a_conversation_outlives_that_they_leave_it() {
+fn per_conversation_settings_survive_leaving_the_conversation() {
     let mut stream = stream();
     run(&mut stream, "ann", joined(1));
     run(&mut stream, "ann", pin(1, true));

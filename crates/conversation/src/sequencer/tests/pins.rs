@@ -1,4 +1,4 @@
-//! Pinned messages.
+//! Tests for pinned messages.
 
 use wire::command::Amendment;
 use wire::limits::PINS;
@@ -28,7 +28,7 @@ fn delete(seq: u64) -> Command {
 }
 
 #[test]
-fn a_pin_stays_until_it_is_taken_off_or_its_message_is_deleted() {
+fn a_pin_stays_until_it_is_removed_or_its_message_is_deleted() {
     let mut group = said(3);
     for seq in [2, 1, 3] {
         run(&mut group, "bob", pin(seq, true));
@@ -48,7 +48,7 @@ fn a_pin_stays_until_it_is_taken_off_or_its_message_is_deleted() {
 }
 
 #[test]
-fn a_conversation_has_so_many_pins_and_no_more() {
+fn the_number_of_pins_is_limited() {
     let mut group = said(PINS + 1);
     for seq in 1..=PINS as u64 {
         run(&mut group, "ann", pin(seq, true));
@@ -59,10 +59,10 @@ fn a_conversation_has_so_many_pins_and_no_more() {
     assert_eq!(pins(&group).len(), PINS);
 }
 
-/// The region is lost with two messages and their pins. Both come back behind one that was sent
-/// since, and the pins follow them.
+/// A region is lost with two messages and their pins. Both messages are recovered after one that
+/// was sent since, and the pins refer to their new seqs.
 #[test]
-fn a_stranded_pin_follows_its_message_to_its_new_number() {
+fn a_stranded_pin_follows_its_message_to_its_new_seq() {
     let (mut lost, mut log) = (said(0), Vec::new());
     for command in [send("b-1", "one"), send("b-2", "two"), pin(2, true), pin(1, true)] {
         ask(&mut lost, &mut log, "bob", command);

@@ -2,7 +2,7 @@ use wire::DeviceId;
 use wire::signal::Signal;
 
 use super::*;
-use crate::receipts::{News, Said};
+use crate::receipts::{ReceiptUpdate, ReportedReceipt};
 
 fn with_members(members: usize) -> Conversation {
     let mut group = Conversation::empty(id(ConversationKind::Group, [1; 16]));
@@ -18,24 +18,28 @@ fn on(name: &str, device: &str) -> Actor {
     Actor { device: Some(DeviceId::new(device).unwrap()), ..actor(name) }
 }
 
-fn say(group: &mut Conversation, by: &Actor, read: bool, seq: u64) -> Option<News> {
-    group.receive_receipt(by, Said { read, seq, private: false }, 4)
+fn say(group: &mut Conversation, by: &Actor, read: bool, seq: u64) -> Option<ReceiptUpdate> {
+    group.receive_receipt(by, ReportedReceipt { read, seq, private: false }, 4)
 }
 
-fn told(news: Option<News>) -> Option<Signal> {
+fn told(news: Option<ReceiptUpdate>) -> Option<Signal> {
     news.and_then(|news| news.signalled).map(|told| told.signal)
 }
 
 #[test]
-fn a_cursor_only_rises_and_never_past_what_is_committed() {
+fn a_cursor_only_advances_and_never_past_the_committed_seq() {
     let mut group = with_members(3);
     let (phone, desk) = (on("u1", "phone"), on("u1", "desk"));
     let told_of = |read, seq| Some(Signal::Receipt { read, seq, private: false });
     assert_eq!(told(say(&mut group, &phone, false, 2)), told_of(false, 2));
     let late = say(&mut group, &desk, false, 1).unwrap();
-    assert_eq!((late.receipts.len(), late.signalled), (1, None), "the device, and not the user");
+    assert_eq!(
+        (late.receipts.len(), late.signalled),
+        (1, None),
+        "only the device's cursor advances"
+    );
     let read = say(&mut group, &desk, true, 3).unwrap();
-    assert_eq!(read.receipts.len(), 2, "what is read is delivered");
+    assert_eq!(read.receipts.len(), 2, "reading implies delivery");
     assert_eq!(told(Some(read)), told_of(true, 3));
     for seq in [0, 1, 3] {
         assert_eq!(say(&mut group, &desk, true, seq), None);
@@ -45,7 +49,7 @@ fn a_cursor_only_rises_and_never_past_what_is_committed() {
 }
 
 #[test]
-fn only_members_have_cursors_and_in_a_large_group_only_the_user_is_told() {
+fn only_members_have_cursors_and_receipts_in_a_large_group_are_private() {
     let mut group = with_members(201);
     assert_eq!(say(&mut group, &actor("stranger"), true, 2), None);
     let news = say(&mut group, &actor("u1"), true, 2).unwrap();
@@ -56,7 +60,7 @@ fn only_members_have_cursors_and_in_a_large_group_only_the_user_is_told() {
 }
 
 #[test]
-fn under_a_block_neither_of_the_two_hears_how_far_the_other_is() {
+fn a_block_hides_receipts_in_both_directions() {
     let key = ConversationId::direct_key(&actor("ann").tenant, &user("ann"), &user("bob"));
     let mut direct = Conversation::empty(id(ConversationKind::Direct, key));
     run(&mut direct, "ann", UserCommand::OpenDirect { with: user("bob") });

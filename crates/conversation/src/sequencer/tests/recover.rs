@@ -1,15 +1,15 @@
-//! What was stranded in a lost region comes back.
+//! Tests for recovering changes that were stranded in a lost region.
 
 use super::*;
 
-/// What two regions have of a group: the same up to a fork, then each its own.
+/// Returns two regions' copies of a group at the point where they fork.
 fn forked() -> (Conversation, Conversation) {
     let mut away = group();
     run(&mut away, "ann", send("before", "kept"));
     (away.clone(), away)
 }
 
-/// Offers what one region has to the other, as the owner there does.
+/// Recovers changes from one region into the other region's copy, as its shard owner does.
 fn recover(into: &mut Conversation, stranded: Decision, first_seq: u64) -> Vec<Change> {
     let Decision::Commit(changes) = stranded else { panic!("nothing is stranded: {stranded:?}") };
     for change in &changes {
@@ -28,7 +28,7 @@ fn recover(into: &mut Conversation, stranded: Decision, first_seq: u64) -> Vec<C
 }
 
 #[test]
-fn a_stranded_message_comes_back_once_with_a_new_seq_and_says_so() {
+fn a_stranded_message_is_recovered_once_with_a_new_seq_and_a_flag() {
     let (mut home, mut away) = forked();
     let lost = run(&mut home, "bob", send("m1", "lost"));
     run(&mut away, "ann", send("m2", "meanwhile"));
@@ -39,13 +39,17 @@ fn a_stranded_message_comes_back_once_with_a_new_seq_and_says_so() {
         (3, true, Some("lost"))
     );
     assert_eq!((back[0].epoch, back[0].ts_ms), (Epoch(2), NOW + 9));
-    assert_eq!(recover(&mut away, lost, 2), [], "the salvage of the next owner finds it");
+    assert_eq!(recover(&mut away, lost, 2), [], "the next owner's salvage deduplicates it");
     let retry = away.decide(moment(NOW, 2), &actor("bob"), send("m1", "lost"), None);
-    assert_eq!((ack(&retry).seq, ack(&retry).duplicate), (3, true), "and so does its sender");
+    assert_eq!(
+        (ack(&retry).seq, ack(&retry).duplicate),
+        (3, true),
+        "the sender's retry is deduplicated too"
+    );
 }
 
 #[test]
-fn fields_of_a_newer_node_stay_in_a_stranded_message() {
+fn fields_from_a_newer_node_are_preserved_in_a_stranded_message() {
     let mut fields = Vec::new();
     draft("m1", "lost").write_fields(&mut fields);
     // No attachments.
@@ -61,12 +65,12 @@ fn fields_of_a_newer_node_stay_in_a_stranded_message() {
 }
 
 #[test]
-fn a_stranded_message_that_was_sent_again_meanwhile_stays_where_it_is() {
+fn a_stranded_message_that_was_already_resent_is_not_recovered() {
     let (mut home, mut away) = forked();
     let lost = run(&mut home, "bob", send("m1", "hi"));
     run(&mut away, "bob", send("m1", "hi"));
     assert_eq!(recover(&mut away, lost.clone(), 2), []);
-    // Memory forgot it; the store did not.
+    // The dedupe entry is no longer in memory, but is still in the store.
     let loaded = Conversation::load(away.id(), rows_of(&away));
     let Decision::Commit(changes) = lost else { unreachable!() };
     assert!(loaded.needs_dedupe_lookup_to_recover(&changes[0]));
@@ -75,7 +79,7 @@ fn a_stranded_message_that_was_sent_again_meanwhile_stays_where_it_is() {
 }
 
 #[test]
-fn what_refers_to_a_stranded_message_by_its_old_number_refers_to_nothing() {
+fn references_to_the_old_seq_of_a_stranded_message_are_dropped() {
     let (mut home, mut away) = forked();
     let first = run(&mut home, "bob", send("m1", "lost"));
     let reply = Draft { reply_to: Some(2), thread: Some(1), ..draft("m2", "an answer") };
@@ -91,7 +95,7 @@ fn what_refers_to_a_stranded_message_by_its_old_number_refers_to_nothing() {
 }
 
 #[test]
-fn who_left_meanwhile_still_gets_his_message_back() {
+fn a_stranded_message_is_recovered_even_if_its_sender_has_left() {
     let (mut home, mut away) = forked();
     let lost = run(&mut home, "bob", send("m1", "lost"));
     run(
@@ -103,7 +107,7 @@ fn who_left_meanwhile_still_gets_his_message_back() {
 }
 
 #[test]
-fn a_stranded_change_of_members_is_wished_again() {
+fn a_stranded_membership_change_is_reapplied() {
     let (mut home, mut away) = forked();
     let remove = || UserCommand::ChangeMembers {
         add: vec![user("dan")],
@@ -116,11 +120,11 @@ fn a_stranded_change_of_members_is_wished_again() {
     assert!(
         away.members().contains_key(&user("dan")) && !away.members().contains_key(&user("bob"))
     );
-    assert_eq!(recover(&mut away, lost, 2), [], "it is so already");
+    assert_eq!(recover(&mut away, lost, 2), [], "the request changes nothing");
 }
 
 #[test]
-fn a_group_that_was_founded_in_the_lost_region_comes_back_with_what_was_said_in_it() {
+fn a_group_created_in_the_lost_region_is_recovered_with_its_messages() {
     let home = group();
     let mut away = Conversation::empty(home.id());
     let founded = Conversation::empty(home.id()).decide(
@@ -130,7 +134,11 @@ fn a_group_that_was_founded_in_the_lost_region_comes_back_with_what_was_said_in_
         None,
     );
     let said = run(&mut home.clone(), "bob", send("m1", "first"));
-    assert_eq!(recover(&mut away, said.clone(), 1), [], "not before it is there");
+    assert_eq!(
+        recover(&mut away, said.clone(), 1),
+        [],
+        "a message is not recovered before its group"
+    );
     assert_eq!(recover(&mut away, founded.clone(), 1).len(), 1);
     assert_eq!(recover(&mut away, said, 1).len(), 1);
     assert_eq!(recover(&mut away, founded, 1), []);

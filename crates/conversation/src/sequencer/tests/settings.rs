@@ -1,4 +1,4 @@
-//! What holds for a group, and who leaves it.
+//! Tests for group settings and for leaving a group.
 
 use wire::change::{JoinPolicy, PostPolicy, Setting, SettingsChanged};
 use wire::command::Amendment;
@@ -21,7 +21,7 @@ fn changed(decision: &Decision) -> &SettingsChanged {
 }
 
 #[test]
-fn admins_change_what_holds_for_a_group_and_only_what_changed_is_said() {
+fn admins_can_change_settings_and_only_effective_changes_are_reported() {
     let mut group = group();
     let wish = vec![
         Setting::Topic("green".into()),
@@ -32,7 +32,11 @@ fn admins_change_what_holds_for_a_group_and_only_what_changed_is_said() {
     assert_eq!(code(run(&mut group, "bob", set(wish.clone()))), ErrorCode::Forbidden);
     let decision = run(&mut group, "ann", set(wish.clone()));
     let said = [Setting::Name("Tee".into()), Setting::Topic("green".into())];
-    assert_eq!(changed(&decision).settings, said, "the last wish counts, what was so is left out");
+    assert_eq!(
+        changed(&decision).settings,
+        said,
+        "the last value wins and unchanged settings are omitted"
+    );
     let view = group.view(REGION, None, None);
     assert_eq!((view.name.as_deref(), view.settings), (Some("Tee"), said.to_vec()));
     let again = run(&mut group, "ann", set(wish));
@@ -41,7 +45,7 @@ fn admins_change_what_holds_for_a_group_and_only_what_changed_is_said() {
 }
 
 #[test]
-fn what_cannot_hold_is_refused() {
+fn invalid_settings_are_rejected() {
     let mut group = group();
     for (setting, expected) in [
         (Setting::Name("".into()), ErrorCode::BadRequest),
@@ -57,7 +61,7 @@ fn what_cannot_hold_is_refused() {
 }
 
 #[test]
-fn where_only_admins_post_members_neither_send_nor_edit_and_still_react() {
+fn if_only_admins_may_post_members_can_react_but_not_send_or_edit() {
     let mut group = group();
     run(&mut group, "bob", send("b-1", "hello"));
     run(&mut group, "ann", set(vec![Setting::PostPolicy(PostPolicy::Admins)]));
@@ -77,7 +81,7 @@ fn where_only_admins_post_members_neither_send_nor_edit_and_still_react() {
     assert_eq!(ack(&run(&mut group, "bob", send("b-2", "yes"))).seq, 3);
 }
 
-/// The rows of these changes, as a store has them.
+/// Returns the setting rows that these changes project to.
 fn rows(changes: &[Change]) -> Vec<SettingRow> {
     let changes = changes.iter().cloned().map(Recorded::from).collect();
     let (epoch, slot) = (Epoch(1), Slot(1));
@@ -86,7 +90,7 @@ fn rows(changes: &[Change]) -> Vec<SettingRow> {
 }
 
 #[test]
-fn a_loaded_group_is_as_it_was_left() {
+fn a_reloaded_group_keeps_its_settings() {
     let mut group = group();
     let mut log = Vec::new();
     for settings in [
@@ -111,7 +115,7 @@ fn a_loaded_group_is_as_it_was_left() {
 }
 
 #[test]
-fn a_stranded_setting_counts_unless_it_was_set_again_since() {
+fn a_stranded_setting_is_recovered_unless_it_was_set_again_since() {
     let mut group = group();
     let stranded = |ver, settings| Change {
         conversation: id(ConversationKind::Group, [7; 16]),
@@ -124,7 +128,7 @@ fn a_stranded_setting_counts_unless_it_was_set_again_since() {
             recovered_from: None,
         }),
     };
-    // The region is lost, and the next owner hears of another topic.
+    // The region is lost, and the next owner receives a different topic.
     let topic = set(vec![Setting::Topic("new".into())]);
     let Decision::Commit(changes) = group.decide(moment(NOW, 2), &actor("ann"), topic, None) else {
         panic!("committed")
@@ -136,14 +140,18 @@ fn a_stranded_setting_counts_unless_it_was_set_again_since() {
         group.apply(&again, at(2, 6)).unwrap();
     }
     let view = group.outline(REGION);
-    assert_eq!(view.name.as_deref(), Some("second"), "both were stranded, the later one counts");
+    assert_eq!(view.name.as_deref(), Some("second"), "both were stranded, and the later one wins");
     assert!(view.settings.contains(&Setting::Topic("new".into())));
     let known = stranded(3, vec![Setting::Name("second".into())]);
-    assert_eq!(group.recover(moment(NOW, 2), &known, None, u64::MAX), None, "it is here");
+    assert_eq!(
+        group.recover(moment(NOW, 2), &known, None, u64::MAX),
+        None,
+        "the setting was already recovered"
+    );
 }
 
 #[test]
-fn who_leaves_is_out_and_the_group_keeps_an_owner() {
+fn leaving_removes_the_member_and_the_group_keeps_an_owner() {
     let mut group = group();
     run(&mut group, "ann", UserCommand::Leave);
     assert_eq!(code(run(&mut group, "ann", UserCommand::Leave)), ErrorCode::NotAMember);

@@ -1,4 +1,4 @@
-//! The tables of services.
+//! Tests for the key-value tables used by services.
 
 use wire::command::{Answer, TableWrite};
 
@@ -20,7 +20,7 @@ fn keys(answer: Answer) -> (String, bool) {
 }
 
 #[test]
-fn of_two_conditional_writes_one_wins_and_its_retry_across_takeover_is_no_conflict() {
+fn one_of_two_conditional_writes_wins_and_its_retry_after_takeover_succeeds() {
     let mut first = table();
     let won = run(&mut first, "ann", write("k", Some("a"), 1, Some(0)));
     let mut next = taken_over(first.id(), vec![won]);
@@ -32,7 +32,7 @@ fn of_two_conditional_writes_one_wins_and_its_retry_across_takeover_is_no_confli
 }
 
 #[test]
-fn a_page_keeps_to_its_prefix_and_leaves_out_deleted_entries() {
+fn a_page_matches_its_prefix_and_omits_deleted_entries() {
     let mut table = table();
     for key in ["a", "b/1", "b/2", "b/3", "b/4", "c"] {
         run(&mut table, "ann", write(key, Some("1"), 1, None));
@@ -43,7 +43,7 @@ fn a_page_keeps_to_its_prefix_and_leaves_out_deleted_entries() {
 }
 
 #[test]
-fn a_full_table_refuses_more_until_something_is_deleted() {
+fn a_full_table_rejects_writes_until_an_entry_is_deleted() {
     let (mut table, value) = (table(), "x".repeat(128 * 1024));
     for n in 0..128 {
         run(&mut table, "ann", write(&n.to_string(), Some(&value), 1, None));
@@ -55,7 +55,7 @@ fn a_full_table_refuses_more_until_something_is_deleted() {
 }
 
 #[test]
-fn a_salvaged_write_returns_once_and_never_over_a_later_one() {
+fn a_salvaged_write_is_applied_once_and_never_overwrites_a_later_one() {
     let lost = run(&mut table(), "ann", write("k", Some("lost"), 1, None));
     let Decision::Commit(lost) = lost else { panic!("{lost:?}") };
     let recover = |table: &Conversation| table.recover(moment(NOW, 2), &lost[0], None, 1);

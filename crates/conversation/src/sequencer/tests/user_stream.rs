@@ -1,4 +1,4 @@
-//! A user's own stream: of which conversations it knows, and in which order.
+//! Tests for the contents and order of the inbox in a user's own stream.
 
 use super::*;
 
@@ -22,11 +22,11 @@ fn left(n: u8, at_ver: u64) -> MeshCommand {
 }
 
 #[test]
-fn the_first_note_founds_a_users_own_stream() {
+fn the_first_note_creates_the_user_stream() {
     let mut stream = stream();
     assert!(
         stream.readable_by(&actor("ann").tenant, &user("ann")).is_ok(),
-        "theirs, even before anything is in it"
+        "a user can read their own stream while it is empty"
     );
     assert_eq!(
         stream.readable_by(&actor("bob").tenant, &user("bob")).unwrap_err().code,
@@ -45,7 +45,7 @@ fn the_first_note_founds_a_users_own_stream() {
 }
 
 #[test]
-fn a_user_who_has_shown_a_token_has_a_stream_before_anybody_adds_them() {
+fn registering_creates_the_user_stream_before_the_user_joins_anything() {
     let mut stream = stream();
     let register = || UserCommand::Register;
     assert_eq!(code(run(&mut stream, "bob", register())), ErrorCode::NotFound);
@@ -57,7 +57,7 @@ fn a_user_who_has_shown_a_token_has_a_stream_before_anybody_adds_them() {
 }
 
 #[test]
-fn notes_count_by_at_ver_and_not_by_arrival() {
+fn notes_are_ordered_by_at_ver_and_not_by_arrival() {
     let mut stream = stream();
     let noted = Decision::Already(Outcome::Noted);
     run(&mut stream, "ann", left(1, 5));
@@ -71,7 +71,7 @@ fn notes_count_by_at_ver_and_not_by_arrival() {
 }
 
 #[test]
-fn a_users_own_stream_takes_notes_about_him_only_and_no_messages() {
+fn a_user_stream_accepts_only_its_own_users_notes_and_no_messages() {
     let mut stream = stream();
     run(&mut stream, "ann", joined(1, 1));
     assert_eq!(code(run(&mut stream, "ann", send("m", "x"))), ErrorCode::BadRequest);
@@ -81,13 +81,13 @@ fn a_users_own_stream_takes_notes_about_him_only_and_no_messages() {
 }
 
 #[test]
-fn a_stream_is_told_of_messages_once_and_only_where_its_user_is() {
+fn a_stream_records_activity_once_and_only_for_joined_conversations() {
     let mut stream = stream();
     run(&mut stream, "ann", joined(1, 1));
     run(&mut stream, "ann", joined(2, 1));
     run(&mut stream, "ann", left(2, 2));
     let told =
-        |n: u8, seq: u64| activity::told(id(ConversationKind::Group, [n; 16]), seq, NOW + seq);
+        |n: u8, seq: u64| activity::note_for(id(ConversationKind::Group, [n; 16]), seq, NOW + seq);
     let note = |told: &[Activity]| MeshCommand::NoteActive { conversations: told.to_vec() };
     let (news, all) = (told(1, 12), [told(1, 12), told(2, 12), told(3, 12)]);
     let Decision::Commit(changes) = run(&mut stream, "ann", note(&all)) else {
@@ -105,7 +105,7 @@ fn a_stream_is_told_of_messages_once_and_only_where_its_user_is() {
 }
 
 #[test]
-fn the_inbox_is_paged_in_the_order_of_ids() {
+fn the_inbox_is_paginated_by_conversation_id() {
     let mut stream = stream();
     for n in [3, 1, 4, 2] {
         run(&mut stream, "ann", joined(n, 1));
@@ -120,7 +120,7 @@ fn the_inbox_is_paged_in_the_order_of_ids() {
 }
 
 #[test]
-fn a_loaded_stream_remembers_what_was_left() {
+fn a_reloaded_stream_remembers_conversations_that_were_left() {
     let mut stream = stream();
     run(&mut stream, "ann", joined(1, 1));
     let conversation = id(ConversationKind::Group, [1; 16]);

@@ -1,5 +1,6 @@
-//! What a takeover asks of its driver, and what it is told. An operation is done once the store
-//! confirms it at the quorum that stands here; nothing else may be assumed.
+//! The operations that a takeover requests from its driver, and their results. An operation is
+//! complete once the store confirms it at the consistency level listed here. No other guarantee may
+//! be assumed.
 //!
 //! | operation | multi-region | single-region |
 //! |---|---|---|
@@ -7,7 +8,7 @@
 //! | `Claim`, `Seal` | conditional write of that row, SERIAL, committed at QUORUM | same |
 //! | `ReadCores` | SERIAL read of the region's partition of core leases in `ctl` | same |
 //! | `BreakCores` | a conditional write for each incarnation, SERIAL, committed at QUORUM | same |
-//! | `WriteFence`, `ReadMarks`, `ReadTail`, `Rewrite` | QUORUM over the zone | LOCAL_QUORUM in the **claimant's own** region, home or not |
+//! | `WriteFence`, `ReadMarks`, `ReadTail`, `Rewrite` | QUORUM over the zone | LOCAL_QUORUM in the **claimant's own** region, whether or not it is the home region |
 //!
 //! SERIAL needs a majority of the zone's `ctl` replicas. A zone of two regions needs a third voter
 //! to survive the loss of one (R9).
@@ -18,46 +19,49 @@ use crate::log::LogRow;
 use crate::shard::core_lease::{Beat, CoreLease, Uptime};
 use crate::shard::lease::{Cas, FenceMode, Lease, Nonce};
 
-/// What the driver does next.
+/// The next operation for the driver to perform.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Op {
     /// Serial read of the lease row.
     ReadLease,
-    /// Serial read of all core leases of a region: every incarnation registered before this read.
+    /// Serial read of all core leases in a region. It returns every incarnation registered before
+    /// the read.
     ReadCores { region: RegionId },
-    /// Waits until the driver's own clock shows this.
+    /// Wait until the driver's clock reaches `until`.
     WaitUntil {
-        /// On the clock that gave [`OpResult::Cores`] its time.
+        /// A time on the same clock as the one in [`OpResult::Cores`].
         until: Uptime,
     },
-    /// Conditional writes, each independent, in any order: [`CoreLease::broken_at`].
+    /// Revoke leases with independent conditional writes, in any order: [`CoreLease::broken_at`].
     BreakCores {
         region: RegionId,
-        /// Each incarnation with the beat that must still be there.
+        /// Each incarnation, with the heartbeat that its row must still hold.
         lives: Vec<(Nonce, Beat)>,
     },
     /// Conditional write of epoch `observed + 1`: [`Lease::claimed`].
     Claim {
-        /// The epoch that must still be there.
+        /// The epoch that the row must still hold.
         observed: Epoch,
         nonce: Nonce,
-        /// The fence mode of the term that is claimed.
+        /// The fence mode for the claimed term.
         fence_mode: FenceMode,
     },
     /// Quorum write of the fence, a max-register.
     WriteFence { epoch: Epoch },
     /// Quorum read of the checkpoint and the committed mark.
     ReadMarks {
-        /// Whether the shard comes from another region. The shard's own checkpoint may arrive here
-        /// before the rows and projections it speaks of. So the checkpoint is then that of this
-        /// region's follower, which read and projected the log itself, or none.
+        /// Whether the shard is being taken over from another region. The shard's own checkpoint
+        /// may replicate here before the rows and projections that it covers. In that case the
+        /// driver therefore returns the checkpoint of this region's follower, which has read and
+        /// projected the log itself, or none.
         across: bool,
     },
-    /// Quorum read of the log, all epochs, ordered by (slot, epoch). Asked again for the same slot
-    /// while rows are known to be on their way (R8); pause in between.
+    /// Quorum read of the log, including all epochs, ordered by (slot, epoch). It is repeated for
+    /// the same slot while rows are known to be replicating (R8), so the driver should pause
+    /// between attempts.
     ReadTail {
         from: Slot,
-        /// At most this many rows. Fewer mean that there are no more.
+        /// Maximum number of rows to return. A shorter page marks the end of the log.
         limit: usize,
     },
     /// Quorum write of each of these rows, unchanged, under its own key.
@@ -65,11 +69,11 @@ pub enum Op {
         /// The kept tail, in slot order.
         rows: Vec<LogRow>,
     },
-    /// Conditional write of the start slot: [`Lease::sealed_at`], which also says whether the log
-    /// forks.
+    /// Conditional write of the start slot: [`Lease::sealed_at`], which also determines whether the
+    /// log forks.
     Seal {
         epoch: Epoch,
-        /// Epoch and nonce must both still be there.
+        /// The claim's nonce. The row must still hold both `epoch` and this nonce.
         nonce: Nonce,
         /// The end of the tail.
         start: Slot,
@@ -79,67 +83,69 @@ pub enum Op {
 /// The result of an [`Op`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum OpResult {
-    /// Of [`Op::ReadLease`].
+    /// Result of [`Op::ReadLease`].
     Lease(Lease),
-    /// Of [`Op::ReadCores`].
+    /// Result of [`Op::ReadCores`].
     Cores {
         leases: Vec<CoreLease>,
-        /// The driver's own clock, read **after** the reply arrived (L4).
+        /// The driver's clock, read **after** the response arrived (L4).
         replied_at: Uptime,
     },
-    /// Of [`Op::WaitUntil`]: the driver's own clock.
+    /// Result of [`Op::WaitUntil`]: a reading of the driver's clock.
     Clock(Uptime),
-    /// Of [`Op::Claim`] or [`Op::Seal`]. Of [`Op::BreakCores`]: applied only if every write was.
+    /// Result of [`Op::Claim`], [`Op::Seal`] or [`Op::BreakCores`]. The last is applied only if all
+    /// of its writes were.
     Cas(Cas),
-    /// Of [`Op::WriteFence`]: written at quorum.
+    /// Result of [`Op::WriteFence`]: the fence was written at quorum.
     Fenced,
-    /// Of [`Op::ReadMarks`].
+    /// Result of [`Op::ReadMarks`].
     Marks {
-        /// Everything before it is projected.
+        /// Everything before this position is projected.
         checkpoint: Option<Position>,
-        /// Everything before it was acknowledged.
+        /// Everything before this position was acknowledged.
         committed: Option<Position>,
     },
-    /// Of [`Op::ReadTail`].
+    /// Result of [`Op::ReadTail`].
     Tail(Vec<LogRow>),
-    /// Of [`Op::Rewrite`]: all rows written at quorum.
+    /// Result of [`Op::Rewrite`]: all rows were written at quorum.
     Rewritten,
-    /// Of any operation: it failed or timed out, and may or may not have happened. The machine says
-    /// what to do about it; the driver chooses how long to wait.
+    /// The operation failed or timed out, and may or may not have taken effect. The state machine
+    /// decides how to proceed, and the driver chooses how long to wait.
     Unknown,
 }
 
-/// The claim failed. It touched nothing that was acknowledged, and the shard is as another owner
-/// left it.
+/// The error returned if a takeover fails. No acknowledged data was modified, and the shard is as
+/// another owner left it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum TakeoverError {
     /// Another claim was made after or instead of ours.
-    #[error("another claimed the shard: epoch {} is newer", epoch.0)]
+    #[error("another core claimed the shard: epoch {} is newer", epoch.0)]
     Superseded { epoch: Epoch, owner: Option<NodeId> },
-    /// The log ends before a slot that it is known to have reached: acknowledged rows were
-    /// destroyed. Serving would hide that.
+    /// The log ends before a slot that it is known to have reached, so acknowledged rows were
+    /// destroyed. Serving the shard would hide the data loss.
     #[error("the log ends at slot {} but was committed up to slot {}", end.0, committed.0)]
     LogTruncated {
-        /// First slot without a row.
+        /// The first slot without a row.
         end: Slot,
-        /// First slot that may be without a row.
+        /// The slot before which every row must exist.
         committed: Slot,
     },
-    /// The last owner acknowledges by its timed lease, and this process keeps none, so it cannot
-    /// tell when that lease ends. A core with timed leases must take the shard.
+    /// The previous owner acknowledges under a timed lease, but this process has none and cannot
+    /// determine when that lease expires. A core with timed leases must take over the shard.
     #[error(
-        "the shard is acknowledged by timed leases, which this node does not keep: configure them for its zone"
+        "the shard uses timed leases, which are not enabled on this node: configure them \
+         for its zone"
     )]
     NoTimedLease,
-    /// The region left behind acknowledges without a timed lease, so nothing can prove that it has
-    /// stopped.
+    /// The previous region acknowledges without a timed lease, so there is no way to prove that it
+    /// has stopped.
     #[error("region {} acknowledges without a timed lease: bring it back, and let it release the shard", region.0)]
     Untimed { region: RegionId },
-    /// The lease row is older than one already seen. It was restored from a backup, or its quorums
-    /// do not meet.
+    /// The lease row is older than one read earlier. Either it was restored from a backup, or its
+    /// quorums do not intersect.
     #[error("the lease went back from epoch {} to {}", seen.0, found.0)]
     LeaseWentBack { seen: Epoch, found: Epoch },
-    /// The driver answered a question that was not asked: a defect.
-    #[error("the answer does not belong to the question")]
-    Misled,
+    /// The driver passed a result that does not match the pending operation. This is a bug.
+    #[error("the result does not match the pending operation")]
+    UnexpectedResult,
 }

@@ -22,7 +22,7 @@ fn row(epoch: u64, slot: u64) -> LogRow {
     LogRow { at: at(epoch, slot), frame: Bytes::from(format!("{epoch}/{slot}")) }
 }
 
-/// Epoch 1 from slot 0, epoch 2 from slot 2; both sealed.
+/// Returns a lease with sealed epochs 1 (from slot 0) and 2 (from slot 2).
 fn lease() -> Lease {
     let starts = Starts::from_iter([(Epoch(1), Slot(0)), (Epoch(2), Slot(2))]);
     Lease {
@@ -55,7 +55,7 @@ fn over(lease: &Lease) -> Takeover {
     Takeover::over(lease, me()).unwrap()
 }
 
-/// Up to the read of the tail.
+/// Drives a takeover up to the read of the tail.
 fn at_tail(checkpoint: Option<Position>, committed: Option<Position>) -> Takeover {
     let mut takeover = Takeover::new(me());
     assert_eq!(takeover.next(), Some(Op::ReadLease));
@@ -81,7 +81,7 @@ fn at_seal(rows: Vec<LogRow>) -> Takeover {
 }
 
 #[test]
-fn fence_and_marks_go_ahead_only_of_a_multi_region_claim_that_is_known_to_be_applied() {
+fn fence_and_marks_run_ahead_only_for_a_multi_region_claim_known_to_be_applied() {
     let ahead = |durability, outcome| {
         let mut takeover = Takeover::over(&lease(), Claimant { durability, ..me() }).unwrap();
         assert_eq!(takeover.ahead(), []);
@@ -101,7 +101,7 @@ fn fence_and_marks_go_ahead_only_of_a_multi_region_claim_that_is_known_to_be_app
 fn a_takeover_goes_through_its_steps_in_order() {
     let mut takeover = at_tail(Some(at(2, 1)), Some(at(2, 3)));
     assert_eq!(takeover.next(), Some(Op::ReadTail { from: Slot(1), limit: TAIL_PAGE_ROWS }));
-    // Void: epoch 1 at slot 2, epoch 2 at slot 1. A hole at slot 4.
+    // The rows of epoch 1 at slot 2 and of epoch 2 at slot 1 are void. Slot 4 is missing.
     let rows = vec![row(1, 1), row(2, 1), row(1, 2), row(2, 2), row(2, 3), row(2, 5)];
     takeover.on(OpResult::Tail(rows)).unwrap();
     let kept = vec![row(1, 1), row(2, 2), row(2, 3)];
@@ -133,14 +133,14 @@ fn the_first_owner_of_a_shard_finds_nothing_and_starts_at_slot_zero() {
 }
 
 #[test]
-fn a_claim_with_unknown_outcome_is_settled_by_its_nonce() {
+fn a_claim_with_unknown_outcome_is_resolved_by_its_nonce() {
     for first in [OpResult::Unknown, OpResult::Cas(Cas::Refused)] {
         let mut takeover = over(&lease());
         takeover.on(first.clone()).unwrap();
-        // Not there, or not yet: the same attempt again.
+        // The claim has not been applied so far, so it is retried.
         takeover.on(OpResult::Lease(lease())).unwrap();
         assert_eq!(takeover.next(), Some(claim(2)));
-        // The first attempt landed after all, so the second was refused.
+        // The first attempt took effect after all, so the second is rejected.
         takeover.on(OpResult::Cas(Cas::Refused)).unwrap();
         takeover.on(OpResult::Lease(claimed())).unwrap();
         assert_eq!(takeover.epoch(), Some(Epoch(3)));
@@ -156,7 +156,7 @@ fn a_claim_with_unknown_outcome_is_settled_by_its_nonce() {
 }
 
 #[test]
-fn what_fails_and_may_be_repeated_is_repeated() {
+fn failed_idempotent_operations_are_retried() {
     let mut takeover = at_tail(None, None);
     let asked = takeover.next();
     takeover.on(OpResult::Unknown).unwrap();
@@ -169,13 +169,16 @@ fn what_fails_and_may_be_repeated_is_repeated() {
 }
 
 #[test]
-fn a_seal_with_unknown_outcome_is_settled_by_reading_it() {
+fn a_seal_with_unknown_outcome_is_resolved_by_a_read() {
     for first in [OpResult::Unknown, OpResult::Cas(Cas::Refused)] {
         let rows = || vec![row(1, 0), row(1, 1)];
         let mut takeover = at_seal(rows());
         takeover.on(first.clone()).unwrap();
         takeover.on(OpResult::Lease(claimed())).unwrap();
-        assert!(matches!(takeover.next(), Some(Op::Seal { .. })), "not there: again");
+        assert!(
+            matches!(takeover.next(), Some(Op::Seal { .. })),
+            "the seal was not applied, so it is retried"
+        );
         takeover.on(first.clone()).unwrap();
         takeover.on(OpResult::Lease(sealed_at(&claimed(), 3, MINE, 2))).unwrap();
         assert_eq!(takeover.finished().unwrap().start, Slot(2));
@@ -193,14 +196,14 @@ fn a_seal_with_unknown_outcome_is_settled_by_reading_it() {
 #[test]
 fn a_second_takeover_in_the_middle_of_the_first_wins() {
     let mut first = at_seal(vec![row(1, 0), row(1, 1)]);
-    // Meanwhile: claimed, fenced, read, sealed by another.
+    // In the meantime another core claims, fences, reads and seals.
     let theirs = claimed().claimed(Epoch(3), &node(), Nonce(9), FenceMode::Read).unwrap();
     let sealed = sealed_at(&theirs, 4, Nonce(9), 2);
     first.on(OpResult::Cas(Cas::Refused)).unwrap();
     let lost = TakeoverError::Superseded { epoch: Epoch(4), owner: Some(node()) };
     assert_eq!(first.on(OpResult::Lease(sealed)), Err(lost));
     first.on(OpResult::Fenced).unwrap();
-    assert_eq!(first.next(), None, "whatever is answered now changes nothing");
+    assert_eq!(first.next(), None, "further results have no effect");
 }
 
 #[test]
@@ -216,17 +219,17 @@ fn a_tail_longer_than_a_page_is_read_page_by_page() {
 }
 
 #[test]
-fn a_page_cut_inside_a_slot_is_not_a_hole() {
+fn a_page_that_ends_inside_a_slot_is_not_a_gap() {
     let mut takeover = at_tail(Some(at(2, 2)), None);
-    // More void rows in one slot than a page holds; the one that counts comes after them in no page
-    // of this size.
+    // One slot has enough void rows to fill a page, so a page of this size never reaches the valid
+    // row.
     let void: Vec<_> = (0..TAIL_PAGE_ROWS as u64).map(|epoch| row(1_000 + epoch, 2)).collect();
     takeover.on(OpResult::Tail(void)).unwrap();
     assert_eq!(takeover.next(), Some(Op::ReadTail { from: Slot(2), limit: 2 * TAIL_PAGE_ROWS }));
 }
 
 #[test]
-fn a_full_page_with_a_hole_in_it_ends_the_tail() {
+fn a_full_page_with_a_gap_ends_the_tail() {
     let mut takeover = at_tail(Some(at(2, 2)), None);
     let rows =
         std::iter::once(row(2, 2)).chain((4..3 + TAIL_PAGE_ROWS as u64).map(|slot| row(2, slot)));
@@ -235,10 +238,10 @@ fn a_full_page_with_a_hole_in_it_ends_the_tail() {
 }
 
 #[test]
-fn a_log_that_lost_committed_rows_is_refused() {
+fn a_log_that_lost_committed_rows_is_rejected() {
     for (marks, rows, end, committed) in [
         ((None, Some(at(2, 4))), vec![row(1, 0), row(1, 1), row(2, 2)], 3, 4),
-        // No mark says so, but epoch 2 was sealed there.
+        // There are no marks, but epoch 2 was sealed at slot 2.
         ((None, None), vec![row(1, 0)], 1, 2),
         ((Some(at(2, 3)), Some(at(2, 5))), vec![row(2, 4)], 3, 5),
     ] {
@@ -249,17 +252,17 @@ fn a_log_that_lost_committed_rows_is_refused() {
 }
 
 #[test]
-fn a_mark_of_a_lost_term_holds_only_up_to_the_fork() {
+fn a_mark_of_a_lost_term_is_valid_only_up_to_the_fork() {
     let starts = Starts::from_iter([(Epoch(1), Slot(0)), (Epoch(2), Slot(2))]);
     assert_eq!(starts.bound(at(1, 9)), Slot(2));
-    // Epoch 1 had acknowledged and projected up to slot 9 in a region that is lost; epoch 2 started
-    // at 2 elsewhere.
+    // Epoch 1 acknowledged and projected up to slot 9 in a region that was lost. Epoch 2 started at
+    // slot 2 in another region.
     let takeover = at_tail(Some(at(1, 9)), Some(at(1, 9)));
     assert_eq!(takeover.next(), Some(Op::ReadTail { from: Slot(2), limit: TAIL_PAGE_ROWS }));
 }
 
 #[test]
-fn a_lease_that_went_back_is_refused() {
+fn a_lease_row_that_went_backwards_is_rejected() {
     let mut takeover = over(&lease());
     takeover.on(OpResult::Cas(Cas::Applied)).unwrap();
     let lost = TakeoverError::LeaseWentBack { seen: Epoch(2), found: Epoch(0) };
@@ -267,8 +270,8 @@ fn a_lease_that_went_back_is_refused() {
 }
 
 #[test]
-fn an_answer_to_another_question_is_a_defect_and_ends_it() {
+fn a_mismatched_result_ends_the_state_machine_with_an_error() {
     let mut takeover = Takeover::new(me());
-    assert_eq!(takeover.on(OpResult::Rewritten), Err(TakeoverError::Misled));
+    assert_eq!(takeover.on(OpResult::Rewritten), Err(TakeoverError::UnexpectedResult));
     assert_eq!(takeover.next(), None);
 }

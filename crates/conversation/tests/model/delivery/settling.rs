@@ -1,16 +1,17 @@
-//! The first moments of one connection: messages come, the client says what it has and then
-//! something else, the edge places the `sync`, the socket takes what it may.
+//! A model of the start of a connection. Messages arrive, the client sends a `sync` followed by
+//! another frame, the edge registers the `sync`, and the socket writes whatever is allowed.
 //!
-//! A client whose first frame is a `sync` gets everything after what it has, once and in order.
+//! A client whose first frame is a `sync` must receive everything after its position, once and in
+//! order.
 
 use std::collections::VecDeque;
 
 use hearth_conversation::delivery::Settling;
 
+use crate::format_trace;
 use crate::search::{self, Model, Outcome, Step};
-use crate::told;
 
-/// What was there before the connection.
+/// Number of messages sent before the connection opened.
 const BEFORE: u8 = 2;
 const MESSAGES: u8 = 5;
 
@@ -23,7 +24,7 @@ struct State {
     synced: bool,
     placed: bool,
     frames: u8,
-    /// Not written yet of the answer to the `sync`: from, to.
+    /// The range of the `sync` response that has not been written yet.
     answer: Option<(u8, u8)>,
 }
 
@@ -32,13 +33,13 @@ enum Action {
     Message,
     Sync,
     Frame,
-    Place,
+    RegisterSync,
     Answer,
     Write,
 }
 
 struct Connection {
-    /// Any frame lets events go.
+    /// Mutant: any client frame releases the live events.
     settles_early: bool,
 }
 
@@ -65,7 +66,7 @@ impl Model for Connection {
             (state.head < MESSAGES, Action::Message),
             (!state.synced, Action::Sync),
             (state.synced && state.frames > 0, Action::Frame),
-            (state.synced && !state.placed, Action::Place),
+            (state.synced && !state.placed, Action::RegisterSync),
             (state.answer.is_some(), Action::Answer),
             (can_write, Action::Write),
         ] {
@@ -87,8 +88,8 @@ impl Connection {
         match action {
             Action::Message => {
                 state.head += 1;
-                // While the answer is under way the client is off the live events, and it rejoins
-                // with what came.
+                // While the response is being written, the client receives no live events. It
+                // catches up on them when it rejoins.
                 match &mut state.answer {
                     Some((_, to)) => *to = state.head,
                     None => state.outbox.push_back(state.head),
@@ -105,7 +106,7 @@ impl Connection {
                     state.settling.placed();
                 }
             }
-            Action::Place => {
+            Action::RegisterSync => {
                 state.placed = true;
                 state.outbox.clear();
                 state.answer = Some((1, state.head));
@@ -120,7 +121,7 @@ impl Connection {
             Action::Write => {
                 let next = state.outbox.pop_front().unwrap();
                 if next != state.written + 1 {
-                    return Err(format!("{next} is written after {}", state.written));
+                    return Err(format!("{next} was written after {}", state.written));
                 }
                 state.written = next;
             }
@@ -130,18 +131,18 @@ impl Connection {
 }
 
 #[test]
-fn what_follows_a_sync_does_not_bring_live_events_before_its_answer() {
+fn a_frame_after_a_sync_does_not_release_live_events_before_the_response() {
     let outcome = search::search(&Connection { settles_early: false }, 1_000_000);
     let Outcome { states, goals, violation, .. } = outcome;
     if let Some(violation) = violation {
-        panic!("{}\n{}", violation.what, told(&violation.trace));
+        panic!("{}\n{}", violation.what, format_trace(&violation.trace));
     }
     assert!(goals > 0, "nothing was written in {states} states");
 }
 
 #[test]
-fn a_session_that_settles_too_early_is_noticed() {
+fn a_session_that_settles_too_early_is_detected() {
     let outcome = search::search(&Connection { settles_early: true }, 1_000_000);
     let violation = outcome.violation.expect("messages out of order");
-    println!("{}\n{}", violation.what, told(&violation.trace));
+    println!("{}\n{}", violation.what, format_trace(&violation.trace));
 }

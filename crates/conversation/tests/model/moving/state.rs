@@ -1,4 +1,4 @@
-//! What there is: three shards, whoever owns each of them, what readers can read, and an edge.
+//! The state of the model: three shards with their owners, the projected rows, and an edge.
 
 use std::hash::{Hash, Hasher};
 use std::rc::Rc;
@@ -17,20 +17,20 @@ use wire::{
 use super::table::{Frame, Table};
 
 pub(super) const SHARDS: usize = 3;
-/// Their first epochs and their owners' clocks: a move goes up and down in both.
+/// Initial epochs and owner clocks of the shards, chosen so that moves go both up and down in each.
 const EPOCHS: [u64; SHARDS] = [5, 1, 3];
 const CLOCKS_MS: [u64; SHARDS] = [1_000, 900, 1_100];
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct State {
     pub(super) shards: [Shard; SHARDS],
-    /// The changes that are committed, in all shards; no fork has cut them.
+    /// The committed changes of all shards, except those truncated by a fork.
     pub(super) history: Vec<Rc<Frame>>,
-    /// Those that a fork has cut off.
+    /// The changes truncated by a fork.
     pub(super) lost: Vec<Rc<Frame>>,
-    /// The seq that each message was acknowledged with, unless a fork has cut it off.
+    /// The acknowledged seq of each message, unless a fork has truncated it.
     pub(super) acked: Vec<Option<u64>>,
-    /// Offers on their way, for ever: each may arrive late, and again.
+    /// Offers in flight. They are never removed, since each may be delayed and duplicated.
     pub(super) offers: Vec<Offer>,
     pub(super) edge: Edge,
     pub(super) moves: u8,
@@ -43,30 +43,30 @@ pub(super) struct Shard {
     pub(super) epoch: Epoch,
     pub(super) starts: Starts,
     pub(super) log: Vec<Rc<Frame>>,
-    /// Frames of the log that are committed, projected, in every region.
+    /// Numbers of frames that are committed, projected, and replicated to every region.
     pub(super) committed: usize,
     pub(super) projected: usize,
     pub(super) everywhere: usize,
-    /// First slot of the term.
+    /// First slot of the current term.
     pub(super) start: Slot,
-    /// What the owner knows of the conversation, if it has been asked.
+    /// The owner's cached state of the conversation, once a request has loaded it.
     pub(super) memory: Option<Rc<Memory>>,
     pub(super) mover: Mover,
-    /// What the owner reads.
+    /// The rows visible to the owner.
     pub(super) view: Rc<Table>,
 }
 
-/// A conversation in an owner's memory. Two that decide the same are the same.
+/// A conversation cached by an owner. Two caches that make the same decisions hash as equal.
 #[derive(Clone, Debug)]
 pub(super) struct Memory {
     pub(super) conversation: Conversation,
-    /// What took it away, if it is away, stands before this slot.
+    /// If the conversation has moved away, the move was logged before this slot.
     pub(super) away_before: Slot,
     digest: Digest,
 }
 
-/// Heads, epoch and time, where it is, and of each message whether it must be looked up and what it
-/// became.
+/// Head ver and seq, epoch, time, location, and for each message whether it needs a dedupe lookup
+/// and its result.
 type Digest = (u64, u64, Epoch, u64, Location, Vec<(bool, Option<u64>)>);
 
 impl Hash for Memory {
@@ -77,12 +77,13 @@ impl Hash for Memory {
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Edge {
-    /// The latest it has heard of.
+    /// The latest placement that the edge has received.
     pub(super) placement: Option<Home>,
-    /// Shards that it has ever asked, as bits: what it sent there may arrive at any time.
+    /// Bit set of the shards that the edge has ever contacted. Its requests to them may arrive at
+    /// any time.
     pub(super) asked: u8,
     pub(super) cursor: EdgeCursor<u64>,
-    /// The last `ver` that a client was shown.
+    /// The last `ver` delivered to a client.
     pub(super) shown: u64,
 }
 
@@ -119,7 +120,8 @@ pub(super) fn send(message: usize) -> Command {
 }
 
 impl State {
-    /// Everything is in the first shard, in which a group of one is created.
+    /// Returns the initial state, in which a group with one member has been created in the first
+    /// shard.
     pub(super) fn new(
         durability: Durability,
         messages: usize,
@@ -182,7 +184,7 @@ impl State {
     }
 
     pub(super) fn head(&self) -> &Change {
-        self.history.last().expect("it was created").change()
+        self.history.last().expect("the history starts with the creation").change()
     }
 }
 
@@ -201,7 +203,7 @@ impl Shard {
         self.committed == self.log.len()
     }
 
-    /// The place of the next frame.
+    /// Returns the position of the next frame.
     pub(super) fn next(&self) -> Position {
         Position { epoch: self.epoch, slot: Slot(self.log.len() as u64) }
     }
@@ -221,7 +223,8 @@ impl Memory {
                 _ => (unknown, None),
             }
         };
-        // One that is away decides nothing, and is read anew before it does.
+        // A conversation that has moved away makes no decisions, and is reloaded before it makes
+        // any again.
         let here = conversation.served_from(moment.shard).is_ok();
         let sends = if here { (0..messages).map(known).collect() } else { vec![] };
         let digest = (

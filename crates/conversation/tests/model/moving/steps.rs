@@ -1,4 +1,4 @@
-//! Every step that can be taken, and what must hold after it.
+//! The possible steps, and the invariants checked after each.
 
 use std::rc::Rc;
 
@@ -14,7 +14,7 @@ use wire::{Epoch, Position, Slot};
 
 use super::state::{Memory, SHARDS, Shard, State, ann, id, index, name, send, shard_id};
 use super::table::{Frame, Table};
-use super::{Action, CameOver, Mutant, Steps, World};
+use super::{Action, Mutant, Replicated, Steps, World};
 use crate::search::Step;
 
 type Stepped = Result<State, String>;
@@ -47,7 +47,8 @@ impl World {
         self.bounds.durability == Durability::Region
     }
 
-    /// What drivers do by themselves: say how far it all is, and make their offers.
+    /// Performs the background work of the drivers: reports progress to each mover and sends its
+    /// offers.
     fn settle(&self, state: &mut State) {
         if !self.bounds.late_offers {
             let shards = &state.shards;
@@ -109,7 +110,7 @@ impl World {
         }
     }
 
-    /// The owner's memory of the conversation, read from the projections if it has none.
+    /// Returns the owner's cached conversation, loading it from the projections if necessary.
     fn open(&self, state: &State, at: usize) -> Rc<Memory> {
         let shard = &state.shards[at];
         shard.memory.clone().unwrap_or_else(|| self.remember(state, at, &shard.view, shard.start))
@@ -121,14 +122,15 @@ impl World {
         Memory::new(loaded, away_before, moment, self.bounds.messages)
     }
 
-    /// As a core reads it: what was lost with a region is not believed.
+    /// Loads the conversation like a core, without trusting rows of frames that were lost with a
+    /// region.
     fn read(&self, state: &State, at: usize, table: &Table) -> Conversation {
         let (id, rows) = (id(self.bounds.durability), table.load());
         let location = rows.location(id);
         let judge = location.judge();
         let is_elsewhere = location.arrived && index(judge) != at;
-        let believed = !self.is_forking() || is_elsewhere || self.is(Mutant::RowsBelieved);
-        if believed || rows.counts(id, &state.shards[index(judge)].starts) {
+        let trusted = !self.is_forking() || is_elsewhere || self.is(Mutant::LostRowsTrusted);
+        if trusted || rows.counts(id, &state.shards[index(judge)].starts) {
             return Conversation::load(id, rows);
         }
         let starts = (0..SHARDS)
@@ -146,7 +148,7 @@ impl World {
         if conversation.needs_dedupe_lookup(&ann(), &send(message)) && !self.is(Mutant::MemoryOnly)
         {
             seen = shard.view.seen(&name(message)).filter(|seen| match self.mutant {
-                Some(Mutant::TableBelieved) => true,
+                Some(Mutant::DedupeTableTrusted) => true,
                 Some(Mutant::StartsOfHereOnly) => shard.starts.owns(seen.at),
                 _ => conversation.counts(seen, &shard.starts),
             });
@@ -158,26 +160,27 @@ impl World {
                 self.append(&mut to, at, memory.clone(), changes);
                 Some(Ok(to))
             }
-            // Leaves when everything decided before it is committed; until then it may as well not
-            // have arrived.
+            // The response is sent once all earlier decisions have committed. Until then, the
+            // request can be treated as not having arrived.
             Decision::Already(Outcome::Ack(ack)) if shard.all_committed() => {
                 let mut to = state.clone();
                 to.shards[at].memory = Some(memory.clone());
                 Some(self.acknowledge(&mut to, message, ack.seq).map(|()| to))
             }
             Decision::Moved(placement) if shard.all_committed() => {
-                let told = shard.mover.may_tell(&id(self.bounds.durability), memory.away_before);
-                // What is on its way to this shard waits for it here.
+                let told =
+                    shard.mover.may_redirect(&id(self.bounds.durability), memory.away_before);
+                // If the conversation is moving to this shard, the request waits here for it.
                 let comes = placement.shard == shard_id(at, self.bounds.durability);
-                if (!told || comes) && !self.is(Mutant::ToldTooEarly) {
+                if (!told || comes) && !self.is(Mutant::RedirectTooEarly) {
                     return None;
                 }
                 let left_in_this_term = memory.away_before > shard.start;
                 if !left_in_this_term
                     && !memory.conversation.location().is_certain()
-                    && !self.is(Mutant::UnconfirmedTold)
+                    && !self.is(Mutant::UnconfirmedRedirect)
                 {
-                    // Read anew when it is asked for again.
+                    // The conversation is reloaded on the next request.
                     return None;
                 }
                 let mut to = state.clone();
@@ -186,7 +189,7 @@ impl World {
                 Some(Ok(to))
             }
             Decision::Already(_) | Decision::Moved(_) => None,
-            other => Some(Err(format!("a send came to {other:?}"))),
+            other => Some(Err(format!("unexpected decision for a send: {other:?}"))),
         }
     }
 
@@ -202,7 +205,7 @@ impl World {
                 Some(Ok(to))
             }
             Decision::Moved(_) => None,
-            other => Some(Err(format!("a move came to {other:?}"))),
+            other => Some(Err(format!("unexpected decision for a move: {other:?}"))),
         }
     }
 
@@ -229,16 +232,16 @@ impl World {
                         Some(Ok(to))
                     }
                     Decision::Already(_) => self.answered(state, offer, at),
-                    // It comes again.
+                    // The offer will be retried.
                     Decision::Refuse(_) => None,
-                    other => Some(Err(format!("an offer came to {other:?}"))),
+                    other => Some(Err(format!("unexpected decision for an offer: {other:?}"))),
                 }
             }
-            other => Some(Err(format!("an offer came to {other:?}"))),
+            other => Some(Err(format!("unexpected decision for an offer: {other:?}"))),
         }
     }
 
-    /// The answer to an offer, if it leaves and changes anything.
+    /// Delivers the response to an offer, if it can be sent yet and has any effect.
     fn answered(&self, state: &State, offer: Offer, at: usize) -> Option<Stepped> {
         let (source, shard) = (index(offer.from), &state.shards[at]);
         let arrived = |frame: &Rc<Frame>| matches!(&frame.change().event, Event::MovedIn(moved) if moved.here.generation == offer.n);
@@ -253,13 +256,13 @@ impl World {
         let mover = &mut to.shards[source].mover;
         mover.arrived(offer.conversation, offer.n);
         if in_every_region {
-            mover.taken_in(offer.conversation, offer.n);
+            mover.transfer_accepted(offer.conversation, offer.n);
         }
         Some(Ok(to))
     }
 
-    /// Mutants only: takes in what is offered without a look at what can be read, except for heads
-    /// and members.
+    /// Mutants only: accepts an offer without checking the readable rows, apart from heads and
+    /// members.
     fn forced(&self, state: &State, offer: Offer, at: usize) -> State {
         let fresh = self.remember(state, at, &Table::of(&state.history), Slot(0));
         let conversation = &fresh.conversation;
@@ -281,7 +284,7 @@ impl World {
         to
     }
 
-    /// Decided, on top of everything before it, and on its way to the log.
+    /// Applies decided changes on top of all earlier ones and appends them to the log, uncommitted.
     fn append(&self, to: &mut State, at: usize, memory: Rc<Memory>, changes: Vec<Change>) {
         let shard = &mut to.shards[at];
         let mut memory = (*memory).clone();
@@ -298,7 +301,7 @@ impl World {
             memory
                 .conversation
                 .apply(&applied, place)
-                .expect("a change follows on the state it was decided on");
+                .expect("a change applies to the state on which it was decided");
             let log = LogFrame {
                 epoch: place.epoch,
                 slot: place.slot,
@@ -344,7 +347,8 @@ impl World {
         change
     }
 
-    /// The next frame of a shard is committed: what it holds goes on where the conversation was.
+    /// Commits a shard's next frame and checks that its change continues the conversation's
+    /// history.
     fn commit(&self, to: &mut State, at: usize) -> Result<(), String> {
         let shard = &mut to.shards[at];
         let frame = shard.log[shard.committed].clone();
@@ -358,18 +362,18 @@ impl World {
             ));
         }
         if change.epoch < head.epoch || change.ts_ms < head.ts_ms {
-            return Err(format!("ver {}: the epoch or the time falls", change.ver));
+            return Err(format!("ver {}: the epoch or the time decreases", change.ver));
         }
         let arrives = matches!(change.event, Event::MovedIn(_));
         if arrives && (change.epoch <= head.epoch || change.ts_ms <= head.ts_ms) {
             return Err(format!(
-                "ver {}: the epoch or the time does not rise with the move",
+                "ver {}: the epoch or the time does not increase with the move",
                 change.ver
             ));
         }
         if let Some(lost) = to.lost.iter().find(|lost| lost.change().epoch >= change.epoch) {
             return Err(format!(
-                "ver {} has an epoch that lost changes have, as ver {}",
+                "the epoch of ver {} is not higher than that of lost ver {}",
                 change.ver,
                 lost.change().ver
             ));
@@ -377,7 +381,7 @@ impl World {
         let message = message_of(change);
         if message.is_some() && to.history.iter().any(|there| message_of(there.change()) == message)
         {
-            return Err(format!("message {message:?} counts twice"));
+            return Err(format!("message {message:?} is committed twice"));
         }
         to.history.push(frame.clone());
         match (&frame.change().event, message) {
@@ -393,7 +397,9 @@ impl World {
             _ => None,
         });
         if its != Some(seq) {
-            return Err(format!("message {message} is acknowledged as seq {seq} and is {its:?}"));
+            return Err(format!(
+                "message {message} is acknowledged as seq {seq} but has seq {its:?}"
+            ));
         }
         to.acked[message] = Some(seq);
         Ok(())
@@ -412,13 +418,13 @@ impl World {
         let by_place = self.is(Mutant::StampedByPlace);
         if all && !self.is_forking() && !by_place && !to.shards[at].view.is(&Table::of(&to.history))
         {
-            return Err("what is projected is not what was committed".into());
+            return Err("the projected rows differ from the committed changes".into());
         }
         if all && by_place {
             let loaded = Conversation::load(id(self.bounds.durability), to.shards[at].view.load());
             if loaded.head_ver() != to.head().ver {
                 return Err(format!(
-                    "the head is ver {}, and is read as {}",
+                    "the head is ver {} but is read as {}",
                     to.head().ver,
                     loaded.head_ver()
                 ));
@@ -439,10 +445,10 @@ impl World {
         }
         if state.forks > 0 {
             for cut in shard.everywhere..shard.log.len() {
-                for came_over in [CameOver::Nothing, CameOver::Sends, CameOver::Rows] {
-                    let forked = self.fork(state, at, cut, came_over);
+                for replicated in [Replicated::Nothing, Replicated::Sends, Replicated::Rows] {
+                    let forked = self.fork(state, at, cut, replicated);
                     found.push(Step {
-                        action: Action::Fork { shard: at, cut, came_over },
+                        action: Action::Fork { shard: at, cut, replicated },
                         to: forked,
                     });
                 }
@@ -456,7 +462,7 @@ impl World {
         while !to.shards[at].all_committed() {
             self.commit(to, at)?;
         }
-        // The tail is projected before the term is served.
+        // The tail is projected before the new term starts serving.
         while to.shards[at].projected < end {
             self.project(to, at, !self.is_forking())?;
         }
@@ -473,7 +479,7 @@ impl World {
         if self.is(Mutant::OnlyTheOriginalDriver) {
             cursor = Position { epoch: shard.epoch, slot: shard.start };
         }
-        // A cursor that stands behind a cut goes back to it.
+        // A cursor beyond the truncation point rewinds to it.
         cursor.slot = cursor.slot.min(shard.start);
         shard.mover = Mover::new(shard_id(at, self.bounds.durability), Some(cursor));
         for frame in &shard.log[shard.mover.next_slot().0 as usize..] {
@@ -481,7 +487,7 @@ impl World {
         }
     }
 
-    fn fork(&self, state: &State, at: usize, cut: usize, came_over: CameOver) -> Stepped {
+    fn fork(&self, state: &State, at: usize, cut: usize, replicated: Replicated) -> Stepped {
         let mut to = state.clone();
         to.forks -= 1;
         let gone = to.shards[at].log.split_off(cut);
@@ -491,7 +497,7 @@ impl World {
             let change = frame.change();
             if to.head() != change {
                 return Err(format!(
-                    "the fork cuts ver {}, and ver {} follows on it",
+                    "the fork truncates ver {}, but ver {} depends on it",
                     change.ver,
                     to.head().ver
                 ));
@@ -505,10 +511,12 @@ impl World {
         if let Some(placement) = to.edge.placement.filter(|placement| placement.generation > 0) {
             let was = |frame: &Rc<Frame>| matches!(&frame.change().event, Event::MovedOut(out) if out.to == placement);
             if !to.history.iter().any(was) {
-                return Err(format!("an edge was told of {placement:?}, which never was"));
+                return Err(format!(
+                    "an edge was redirected to {placement:?}, which never took effect"
+                ));
             }
         }
-        // What every region has, and of this shard what it keeps.
+        // The rows replicated to every region, plus the surviving frames of this shard.
         let others = to.shards.iter().enumerate().filter(|(n, _)| *n != at);
         let frames =
             others.flat_map(|(_, shard)| &shard.log[..shard.everywhere]).chain(&to.shards[at].log);
@@ -516,10 +524,10 @@ impl World {
         for frame in &gone[..projected] {
             let views =
                 to.shards.iter_mut().map(|shard| Rc::make_mut(&mut shard.view)).chain([&mut view]);
-            match came_over {
-                CameOver::Nothing => {}
-                CameOver::Sends => views.for_each(|view| view.project_sends(frame)),
-                CameOver::Rows => views.for_each(|view| view.project(frame)),
+            match replicated {
+                Replicated::Nothing => {}
+                Replicated::Sends => views.for_each(|view| view.project_sends(frame)),
+                Replicated::Rows => views.for_each(|view| view.project(frame)),
             }
         }
         to.shards[at].committed = to.shards[at].committed.min(cut);
@@ -560,7 +568,8 @@ impl World {
                 }
                 Next::Deliver(vers) => vers,
                 Next::Stale | Next::Hole { .. } => vec![],
-                // Would be shown twice, and found: nothing that was committed here is ever lost.
+                // Reported below as a duplicate delivery, since committed changes are never lost in
+                // this configuration.
                 Next::Forked(ver) => vec![ver],
             };
             let shown = vers.into_iter().try_for_each(|ver| {
@@ -568,15 +577,15 @@ impl World {
                 if ver == before + 1 {
                     Ok(())
                 } else {
-                    Err(format!("ver {ver} is shown after ver {before}"))
+                    Err(format!("ver {ver} is delivered after ver {before}"))
                 }
             });
             found.push(Step { action: Action::Deliver { from: at, ver }, to: shown.map(|()| to) });
         }
     }
 
-    /// Everything sent is acknowledged, every move is over, and the edge asks where it is and has
-    /// shown all.
+    /// Returns whether all sends are acknowledged, all moves are complete, and the edge uses the
+    /// right shard and has delivered everything.
     pub(super) fn is_done(&self, state: &State) -> bool {
         let settled = |shard: &Shard| {
             shard.projected == shard.log.len()
@@ -588,8 +597,8 @@ impl World {
             Event::MovedIn(moved) => Some(Some(moved.here)),
             _ => None,
         });
-        // It asks in the right shard: one that has come back to where it was born need not have
-        // been heard of.
+        // Only the shard must match. The edge may never have learned that the conversation left its
+        // original shard and returned.
         let asks_at = state
             .edge
             .placement

@@ -1,22 +1,21 @@
-//! What frames mean to those who read, as a store would keep it: of each row the one with the
-//! highest stamp.
+//! The projected rows as a store would hold them: for each ID, the row with the highest stamp.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::rc::Rc;
 
-use hearth_conversation::dedupe::Seen;
+use hearth_conversation::dedupe::DedupeEntry;
 use hearth_conversation::log::LogFrame;
 use hearth_conversation::projection::{
-    ChangeEntry, ChangeRow, ClusteringKey, DedupeRow, Kind, MessageRow, RowId, StampedRow, What,
-    project,
+    ChangeContent, ChangeEntry, ChangeRow, ClusteringKey, DedupeRow, Kind, MessageRow, RowId,
+    StampedRow, project,
 };
 use hearth_conversation::sequencer::LoadedConversation;
 use wire::change::{Change, Recorded};
 use wire::{ClientMsgId, Position};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A frame of a log, with what is asked of it again and again.
+/// A log frame with its rows and fingerprint precomputed.
 #[derive(Debug)]
 pub(super) struct Frame {
     pub(super) log: LogFrame,
@@ -31,7 +30,7 @@ struct Cell {
 }
 
 impl Frame {
-    /// `by_place`: a mutant's stamps, which are the frame's place.
+    /// With `by_place`, a mutant stamps the rows with the frame's log position.
     pub(super) fn new(log: LogFrame, by_place: bool) -> Rc<Self> {
         let cell = |mut row: StampedRow| {
             if by_place {
@@ -45,7 +44,7 @@ impl Frame {
         Rc::new(Self { log, rows, fingerprint })
     }
 
-    /// Every frame of this model holds one change.
+    /// Returns the frame's change. Every frame in this model has exactly one.
     pub(super) fn change(&self) -> &Change {
         &self.log.changes[0]
     }
@@ -80,7 +79,7 @@ impl Table {
         frame.rows.iter().for_each(|cell| self.write(cell));
     }
 
-    /// Only what became of sends: these rows may get somewhere before those of the log.
+    /// Projects only the dedupe rows, which may be replicated before the log rows.
     pub(super) fn project_sends(&mut self, frame: &Frame) {
         frame
             .rows
@@ -101,19 +100,19 @@ impl Table {
     pub(super) fn load(&self) -> LoadedConversation {
         let mut loaded = LoadedConversation::default();
         for cell in self.cells.values() {
-            loaded.add(cell.row.id.kind, &cell.row.value).expect("a row of this version");
+            loaded.add(cell.row.id.kind, &cell.row.value).expect("this version wrote the row");
         }
         loaded
     }
 
-    /// As far as there is one behind the other, with their places.
+    /// Returns the projected changes in order, with their log positions.
     pub(super) fn changes(&self) -> Vec<(Position, Recorded)> {
         let entries = self.cells.values().filter_map(|cell| cell.row.read::<ChangeRow>());
         let whole = |entry: ChangeEntry| match entry.what {
-            What::Change(change) => (entry.at, *change),
-            What::Message(seq) => (entry.at, self.message(seq)),
-            // Nobody edits in this model.
-            What::Revised(_, change) => (entry.at, *change),
+            ChangeContent::Change(change) => (entry.at, *change),
+            ChangeContent::Message(seq) => (entry.at, self.message(seq)),
+            // This model has no edits.
+            ChangeContent::Revised(_, change) => (entry.at, *change),
         };
         entries.map(whole).collect()
     }
@@ -121,17 +120,21 @@ impl Table {
     fn message(&self, seq: u64) -> Recorded {
         let key = ClusteringKey::Number(seq);
         let is_it = |cell: &&Cell| (cell.row.id.kind, &cell.row.id.key) == (Kind::Message, &key);
-        let found = self.cells.values().find(is_it).expect("projected with its change");
-        found.row.read::<MessageRow>().expect("a row of this version")
+        let found = self
+            .cells
+            .values()
+            .find(is_it)
+            .expect("a message is projected together with its change");
+        found.row.read::<MessageRow>().expect("this version wrote the row")
     }
 
-    pub(super) fn seen(&self, client_msg_id: &ClientMsgId) -> Option<Seen> {
+    pub(super) fn seen(&self, client_msg_id: &ClientMsgId) -> Option<DedupeEntry> {
         let key = ClusteringKey::Send(client_msg_id.clone());
         let cell = self.cells.values().find(|cell| cell.row.id.key == key)?;
         cell.row.read::<DedupeRow>()
     }
 
-    /// What differs between two: only of interest when they should be the same.
+    /// Returns whether both tables have the same rows, by comparing fingerprints.
     pub(super) fn is(&self, other: &Self) -> bool {
         self.fingerprint == other.fingerprint
     }

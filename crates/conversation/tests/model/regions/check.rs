@@ -1,14 +1,14 @@
-//! What must hold.
+//! The invariants of the cross-region model.
 //!
-//! - What is acknowledged counts by the starts in the lease row at that moment, if no clock is
-//!   worse than was said.
-//! - A term that does not fork begins with everything that was committed before it. One that does
-//!   reports no more as
-//!   missing than is.
-//! - A term begins without a hole, and with no message twice; and none is acknowledged twice.
-//! - While no fork is open, every message of which a client was told stands in the log. So a
-//!   salvage brings everything back.
-//! - A consumer takes only what is committed, and what it has passed is what counts.
+//! - An acknowledged row is valid according to the epoch starts in the lease row at that moment,
+//!   provided that all clocks are within their stated bounds.
+//! - A term that does not fork starts with everything committed before it. A term that forks never
+//!   reports more frames as missing than really are.
+//! - A term starts without holes or duplicate messages, and no message is acknowledged twice.
+//! - While no fork is open, every acknowledged message is in the log. Salvage therefore recovers
+//!   everything.
+//! - A consumer processes only committed rows, and has processed the valid row of every slot before
+//!   its cursor.
 
 use hearth_conversation::shard::{Lease, Term};
 use wire::{Position, Slot};
@@ -16,7 +16,7 @@ use wire::{Position, Slot};
 use super::{Mutant, SLOTS_MAX, State, World, bit, places};
 
 impl State {
-    pub(super) fn begins_well(
+    pub(super) fn check_term_start(
         &self,
         world: &World,
         before: &Lease,
@@ -27,7 +27,7 @@ impl State {
             let row = row.ok_or_else(|| format!("slot {} is missing below the start", slot.0))?;
             if term.tail.iter().any(|other| other.at != row.at && other.frame == row.frame) {
                 return Err(format!(
-                    "{:?} stands twice in the log of epoch {}",
+                    "{:?} occurs twice in the log of epoch {}",
                     row.frame, term.epoch.0
                 ));
             }
@@ -37,7 +37,7 @@ impl State {
         let missing = cut.count() as u64;
         let reported = match (&term.loss, world.mutant) {
             (None, _) if missing > 0 => {
-                return Err(format!("{missing} committed frames were cut off without a fork"));
+                return Err(format!("{missing} committed frames were truncated without a fork"));
             }
             (Some(_), Some(Mutant::RowsCounted)) => self.rows_past(before, term.start),
             (Some(_), Some(Mutant::StaleMarkReported)) => {
@@ -49,13 +49,13 @@ impl State {
         };
         if reported > missing {
             return Err(format!(
-                "at least {reported} frames were reported missing, and {missing} are"
+                "at least {reported} frames were reported missing, but only {missing} are"
             ));
         }
         self.clone().nothing_is_lost().map(|_| ())
     }
 
-    /// Mutant only: rows that are on their way past the end, as somebody may count them.
+    /// Mutant only: counts the in-flight rows past `end`, as a naive estimate of the loss.
     fn rows_past(&self, before: &Lease, end: Slot) -> u64 {
         let slots = (end.0..SLOTS_MAX).map(Slot);
         let rows = slots
@@ -67,14 +67,14 @@ impl State {
         let message = self.content[bit(at)];
         let counts = self.lease.starts.owns(at);
         if !counts && !world.bounds.bad_clock {
-            return Err(format!("{at:?} is acknowledged, and is void"));
+            return Err(format!("{at:?} is acknowledged but void"));
         }
         let twice = places(self.committed).any(|other| {
             other != at && self.content[bit(other)] == message && self.lease.starts.owns(other)
         });
         if counts && twice {
             return Err(format!(
-                "message {message} is acknowledged at {at:?}, and stands in the log already"
+                "message {message} is acknowledged at {at:?} but is already in the log"
             ));
         }
         self.committed |= 1 << bit(at);
@@ -83,7 +83,7 @@ impl State {
         self.nothing_is_lost()
     }
 
-    /// While a fork is open its rows may be missing.
+    /// Checks that every acknowledged message is in the log, unless a fork is still open.
     pub(super) fn nothing_is_lost(self) -> Result<Self, String> {
         if !self.lease.forks.is_empty() {
             return Ok(self);
@@ -91,7 +91,8 @@ impl State {
         for message in (1..).zip(self.acked).filter(|&(_, acked)| acked).map(|(message, _)| message)
         {
             let rows = (0..super::PLACES).filter(|&bit| self.content[bit] == message);
-            // Messages that are not part of this search count as acknowledged, and have no rows.
+            // Messages outside the bounds of this search are marked as acknowledged and have no
+            // rows.
             let mut rows = rows.map(super::place).peekable();
             if rows.peek().is_some() && !rows.any(|at| self.lease.starts.owns(at)) {
                 return Err(format!("message {message} was acknowledged and is lost"));

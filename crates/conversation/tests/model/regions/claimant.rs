@@ -1,4 +1,4 @@
-//! What a claimant can do next.
+//! The possible steps of a claimant.
 
 use hearth_conversation::log::LogRow;
 use hearth_conversation::shard::{
@@ -30,11 +30,11 @@ impl World {
                 };
                 found.push(Step {
                     action: Action::ReadCores(actor),
-                    to: self.tell(state.clone(), actor, done),
+                    to: self.advance(state.clone(), actor, done),
                 });
             }
             Some(Op::WaitUntil { until }) => {
-                let to = self.tell(state.clone(), actor, OpResult::Clock(until));
+                let to = self.advance(state.clone(), actor, OpResult::Clock(until));
                 let to = to.and_then(|to| self.break_cores(to, actor));
                 found.push(Step { action: Action::WaitAndBreak(actor), to });
             }
@@ -52,7 +52,7 @@ impl World {
                 }
                 found.push(Step {
                     action: Action::Claim(actor),
-                    to: self.tell(to, actor, OpResult::Cas(cas)),
+                    to: self.advance(to, actor, OpResult::Cas(cas)),
                 });
             }
             Some(Op::WriteFence { epoch }) => {
@@ -60,7 +60,7 @@ impl World {
                 to.sites[at].fence = to.sites[at].fence.max(epoch.0 as u8);
                 found.push(Step {
                     action: Action::Fence(actor),
-                    to: self.tell(to, actor, OpResult::Fenced),
+                    to: self.advance(to, actor, OpResult::Fenced),
                 });
             }
             Some(Op::ReadMarks { across }) => {
@@ -69,14 +69,14 @@ impl World {
                     let marks = OpResult::Marks { checkpoint: None, committed };
                     found.push(Step {
                         action: Action::ReadMarks(actor),
-                        to: self.tell(state.clone(), actor, marks),
+                        to: self.advance(state.clone(), actor, marks),
                     });
                 }
             }
             Some(Op::ReadTail { from, .. }) => {
                 let Actor::Claimant { must, starts, .. } = &state.actors[actor] else { return };
                 for rows in state.readings(from, starts, *must) {
-                    let to = self.tell(state.clone(), actor, OpResult::Tail(rows));
+                    let to = self.advance(state.clone(), actor, OpResult::Tail(rows));
                     found.push(Step { action: Action::ReadTail(actor), to });
                 }
             }
@@ -86,7 +86,7 @@ impl World {
                     rows.iter().fold(0, |places, row| places | 1 << bit(row.at));
                 found.push(Step {
                     action: Action::Rewrite(actor),
-                    to: self.tell(to, actor, OpResult::Rewritten),
+                    to: self.advance(to, actor, OpResult::Rewritten),
                 });
             }
             Some(Op::Seal { epoch, start, .. }) => {
@@ -114,7 +114,7 @@ impl World {
         }
         found.push(Step {
             action: Action::ReadLease(actor),
-            to: self.tell(to, actor, OpResult::Lease(lease)),
+            to: self.advance(to, actor, OpResult::Lease(lease)),
         });
     }
 
@@ -141,17 +141,18 @@ impl World {
             .collect()
     }
 
-    /// The wait is over, and with it every lease that was seen; nothing was renewed.
+    /// Ends the wait and revokes the observed leases. None was renewed, so all of them have
+    /// expired.
     fn break_cores(&self, mut to: State, actor: usize) -> Result<State, String> {
         let Actor::Claimant { machine, .. } = &to.actors[actor] else { return Ok(to) };
         let Some(Op::BreakCores { lives, .. }) = machine.next() else {
-            return Err("waited for nothing".into());
+            return Err("the claimant waited but has no leases to revoke".into());
         };
         for (incarnation, _) in lives {
             let core = &mut to.cores[incarnation.0 as usize - 1];
             (core.over, core.broken) = (true, true);
         }
-        self.tell(to, actor, OpResult::Cas(Cas::Applied))
+        self.advance(to, actor, OpResult::Cas(Cas::Applied))
     }
 
     fn seal(&self, state: &State, actor: usize, epoch: Epoch, end: Slot) -> Result<State, String> {
@@ -164,14 +165,14 @@ impl World {
         match to.lease.sealed_at(Durability::Region, epoch, nonce(actor), start) {
             Some(sealed) => {
                 let before = std::mem::replace(&mut to.lease, sealed);
-                self.tell(to, actor, OpResult::Cas(Cas::Applied))?
+                self.advance(to, actor, OpResult::Cas(Cas::Applied))?
                     .begin(self, actor, &before, start)
             }
-            None => self.tell(to, actor, OpResult::Cas(Cas::Refused)),
+            None => self.advance(to, actor, OpResult::Cas(Cas::Refused)),
         }
     }
 
-    /// The highest mark there is, as far as it holds.
+    /// Returns the highest committed mark, limited to the slots that are still valid.
     fn mark_of(&self, state: &State, actor: usize) -> Slot {
         let forks =
             state.lease.left_by(Durability::Region, region(self.bounds.claimants[actor])).is_some();
@@ -179,9 +180,9 @@ impl World {
         highest.filter(|_| forks).map_or(Slot(0), |mark| state.lease.starts.bound(mark))
     }
 
-    /// Tells the machine, and issues at once what it wants written: a write can only gain by being
-    /// issued early.
-    pub(super) fn tell(
+    /// Passes a result to the state machine and immediately issues the writes that it requests.
+    /// Issuing a write early only adds possible behaviors.
+    pub(super) fn advance(
         &self,
         mut to: State,
         actor: usize,
@@ -204,7 +205,7 @@ impl World {
         }
         match machine.next() {
             Some(Op::WriteFence { epoch }) => to.sites[at].fences |= 1 << epoch.0,
-            // The tail may be asked for from here on.
+            // This is the earliest point at which the tail read can be issued.
             Some(Op::ReadMarks { .. }) => *must = to.sites[at].durable,
             _ => {}
         }
@@ -224,7 +225,7 @@ impl State {
         self.marks |= 1 << ((mark.epoch.0 - 1) * (SLOTS_MAX + 1) + mark.slot.0);
     }
 
-    /// A term begins. `before`: the lease row as it was before the seal.
+    /// Starts a term. `before` is the lease row before the seal.
     fn begin(
         mut self,
         world: &World,
@@ -233,12 +234,12 @@ impl State {
         start: Slot,
     ) -> Result<Self, String> {
         let Actor::Claimant { machine, .. } = &self.actors[actor] else { return Ok(self) };
-        let term = machine.clone().finished().ok_or("sealed, and did not finish")?;
+        let term = machine.clone().finished().ok_or("the takeover sealed but did not finish")?;
         let term = Term { start, ..term };
         if term.forks != self.lease.forks && world.mutant != Some(Mutant::SealAtTheMark) {
-            return Err("the machine and the lease row do not agree about the forks".into());
+            return Err("the state machine and the lease row disagree about the forks".into());
         }
-        self.begins_well(world, before, &term)?;
+        self.check_term_start(world, before, &term)?;
         let at = site(world.nodes[actor].region);
         for LogRow { at: place, .. } in &term.tail {
             self.committed |= 1 << bit(*place);
@@ -258,8 +259,8 @@ impl State {
         Ok(self)
     }
 
-    /// Writes what the memory of sends is to say of the message at this place; where `at` is given,
-    /// until it is durable.
+    /// Writes the dedupe row for the message at `place`. If `at` is given, the write becomes
+    /// durable in that region.
     pub(super) fn project(&mut self, world: &World, at: Option<usize>, place: Position) {
         let message = usize::from(self.content[bit(place)]) - 1;
         self.dedupe[message] |= 1 << bit(place);

@@ -1,11 +1,11 @@
-//! What an owner can do next: serve, let go, and salvage.
+//! The possible steps of an owner: serving, releasing the shard and salvaging.
 
 use std::time::Duration;
 
 use hearth_conversation::log::LogRow;
 use hearth_conversation::shard::owner::Appended;
-use hearth_conversation::shard::renewal::Hold;
-use hearth_conversation::shard::salvage::{Bring, Brought};
+use hearth_conversation::shard::renewal::LeaseGrant;
+use hearth_conversation::shard::salvage::{SalvageOp, SalvageResult};
 use hearth_conversation::shard::{Cas, Salvage, Uptime};
 use wire::{Epoch, Position, Slot};
 
@@ -21,7 +21,8 @@ impl World {
         found: &mut Steps,
     ) {
         for message in 1..=self.bounds.messages as u8 {
-            // Of the stranded ones the salvage speaks first, as the shard's one task does.
+            // Stranded messages are salvaged before new sends are handled, as in the shard's single
+            // task.
             if !state.acked[usize::from(message) - 1] && serving.stranded.is_empty() {
                 self.send(state, actor, message, found);
             }
@@ -43,13 +44,13 @@ impl World {
         }
     }
 
-    /// A client sends; it may have sent before.
+    /// A client sends a message or retries it.
     fn send(&self, state: &State, actor: usize, message: u8, found: &mut Steps) {
         match self.known(state, actor, message) {
-            // It is answered when that is acknowledged.
-            Known::InFlight => {}
-            Known::Tail => self.already_sent(state, actor, message, found),
-            Known::AskTheStore => {
+            // The client gets its response when the earlier send is acknowledged.
+            DedupeSource::InFlight => {}
+            DedupeSource::Tail => self.already_sent(state, actor, message, found),
+            DedupeSource::Store => {
                 for at in self.remembered(state, self.bounds.claimants[actor], message) {
                     if self.counts(state, actor, at) {
                         self.already_sent(state, actor, message, found);
@@ -61,16 +62,16 @@ impl World {
         }
     }
 
-    /// R4.
+    /// Returns whether a dedupe row is valid according to the epoch starts (R4).
     fn counts(&self, state: &State, actor: usize, remembered: Option<Position>) -> bool {
         let Actor::Owner(serving) = &state.actors[actor] else { return false };
-        let believed = self.mutant == Some(Mutant::DedupeTableBelieved);
-        remembered.is_some_and(|at| believed || serving.starts.owns(at))
+        let trusted = self.mutant == Some(Mutant::DedupeTableTrusted);
+        remembered.is_some_and(|at| trusted || serving.starts.owns(at))
     }
 
     fn already_sent(&self, state: &State, actor: usize, message: u8, found: &mut Steps) {
         let Actor::Owner(serving) = &state.actors[actor] else { return };
-        // No answer leaves before what was decided earlier is acknowledged.
+        // No response is sent until all earlier decisions are acknowledged.
         if serving.owner.in_flight() == 0 {
             let mut to = state.clone();
             to.acked[usize::from(message) - 1] = true;
@@ -81,20 +82,20 @@ impl World {
         }
     }
 
-    fn known(&self, state: &State, actor: usize, message: u8) -> Known {
-        let Actor::Owner(serving) = &state.actors[actor] else { return Known::AskTheStore };
+    fn known(&self, state: &State, actor: usize, message: u8) -> DedupeSource {
+        let Actor::Owner(serving) = &state.actors[actor] else { return DedupeSource::Store };
         let holds = |at: Position| state.content[bit(at)] == message;
         let epoch = serving.owner.epoch();
         if (serving.start.0..serving.owner.next_slot().0)
             .any(|slot| holds(Position { epoch, slot: Slot(slot) }))
         {
-            return Known::InFlight;
+            return DedupeSource::InFlight;
         }
         let owned = |slot: u64| {
             serving.starts.owner_of(Slot(slot)).map(|epoch| Position { epoch, slot: Slot(slot) })
         };
         let in_tail = (0..serving.start.0).filter_map(owned).any(holds);
-        if in_tail && !self.bounds.forgetful { Known::Tail } else { Known::AskTheStore }
+        if in_tail && !self.bounds.forgetful { DedupeSource::Tail } else { DedupeSource::Store }
     }
 
     fn durable(&self, state: &State, actor: usize, serving: &Serving, found: &mut Steps) {
@@ -113,12 +114,12 @@ impl World {
         let mut to = state.clone();
         to.sites[site].durable |= 1 << bit(at);
         if let Some(serving) = to.serving(actor) {
-            serving.owner.on_append(at.slot, Appended::Durable).expect("the term goes on");
+            serving.owner.on_append(at.slot, Appended::Durable).expect("the term has not ended");
         }
         found.push(Step { action: Action::Durable(actor, at.slot.0), to: Ok(to) });
     }
 
-    /// Reads the fence of the own region, and then the clock.
+    /// Reads the fence in the owner's region, and then the clock.
     fn acknowledge(&self, state: &State, actor: usize, serving: &Serving, found: &mut Steps) {
         let mut asked = serving.owner.clone();
         let (Some(ticket), here) =
@@ -128,7 +129,7 @@ impl World {
         };
         let core = &state.cores[actor];
         let unchecked = self.bounds.bad_clock || self.mutant == Some(Mutant::NoLeaseCheck);
-        let hold = Hold { incarnation: nonce(actor), until: Uptime(Duration::from_secs(1)) };
+        let hold = LeaseGrant { incarnation: nonce(actor), until: Uptime(Duration::from_secs(1)) };
         let now = if core.over && !unchecked { hold.until } else { Uptime::default() };
         for level in (0..=self.bounds.epochs).filter(|&level| {
             level == u64::from(here.fence)
@@ -143,7 +144,7 @@ impl World {
             };
             assert!(none.is_empty(), "the fence alone acknowledges nothing");
             let Some(read) = owner.start_clock_read() else { continue };
-            let acked = owner.on_clock(read, now, Some(hold)).expect("the term goes on");
+            let acked = owner.on_clock(read, now, Some(hold)).expect("the term has not ended");
             if acked.is_empty() {
                 continue;
             }
@@ -169,7 +170,7 @@ impl World {
         let asked = serving.salvage.as_ref().and_then(Salvage::next);
         let mut to = state.clone();
         match asked {
-            Some(Bring::WriteFence { region, epoch }) => {
+            Some(SalvageOp::WriteFence { region, epoch }) => {
                 let old = &mut to.sites[site(region)];
                 if self.mutant != Some(Mutant::OldRegionNotFenced) {
                     old.fence = old.fence.max(epoch.0 as u8);
@@ -181,12 +182,13 @@ impl World {
                 }
                 found.push(Step {
                     action: Action::SalvageFence(actor),
-                    to: to.told(actor, Brought::Fenced),
+                    to: to.advance_salvage(actor, SalvageResult::Fenced),
                 });
             }
-            Some(Bring::ReadOld { from, .. }) => {
+            Some(SalvageOp::ReadOld { from, .. }) => {
                 for rows in state.readings(from, &serving.forks[0].old, serving.must) {
-                    let mut to = state.clone().told(actor, Brought::Old(rows.clone()));
+                    let mut to =
+                        state.clone().advance_salvage(actor, SalvageResult::Old(rows.clone()));
                     if let Some(serving) = to.as_mut().ok().and_then(|to| to.serving(actor)) {
                         serving.stranded =
                             rows.iter().rev().map(|row: &LogRow| row.frame[0]).collect();
@@ -194,19 +196,21 @@ impl World {
                     found.push(Step { action: Action::SalvageRead(actor), to });
                 }
             }
-            Some(Bring::Recover { .. }) => self.recover(state, actor, serving, found),
-            Some(Bring::Close { fork, epoch, nonce }) => {
+            Some(SalvageOp::Recover { .. }) => self.recover(state, actor, serving, found),
+            Some(SalvageOp::Close { fork, epoch, nonce }) => {
                 let closed = to.lease.closed(epoch, nonce, fork);
                 let cas = if closed.is_some() { Cas::Applied } else { Cas::Refused };
                 to.lease = closed.unwrap_or(to.lease);
-                let to = to.told(actor, Brought::Cas(cas)).and_then(State::nothing_is_lost);
+                let to = to
+                    .advance_salvage(actor, SalvageResult::Cas(cas))
+                    .and_then(State::nothing_is_lost);
                 found.push(Step { action: Action::Close(actor), to });
             }
-            Some(Bring::ReadLease) => {
+            Some(SalvageOp::ReadLease) => {
                 let lease = to.lease.clone();
                 found.push(Step {
                     action: Action::Close(actor),
-                    to: to.told(actor, Brought::Lease(lease)),
+                    to: to.advance_salvage(actor, SalvageResult::Lease(lease)),
                 });
             }
             None => {}
@@ -217,7 +221,7 @@ impl World {
         let Some(&message) = serving.stranded.last() else {
             let early = self.mutant == Some(Mutant::EarlyClose);
             if serving.owner.in_flight() == 0 || early {
-                let to = state.clone().told(actor, Brought::Recovered);
+                let to = state.clone().advance_salvage(actor, SalvageResult::Recovered);
                 found.push(Step { action: Action::Recovered(actor), to });
             }
             return;
@@ -230,8 +234,10 @@ impl World {
         let again = self.mutant == Some(Mutant::NoDedupeInSalvage);
         let answers = match self.known(state, actor, message) {
             _ if again => vec![None],
-            Known::InFlight | Known::Tail => return found.push(Step { action, to: Ok(without) }),
-            Known::AskTheStore => self.remembered(state, self.bounds.claimants[actor], message),
+            DedupeSource::InFlight | DedupeSource::Tail => {
+                return found.push(Step { action, to: Ok(without) });
+            }
+            DedupeSource::Store => self.remembered(state, self.bounds.claimants[actor], message),
         };
         for at in answers {
             if self.counts(state, actor, at) && !again {
@@ -243,13 +249,13 @@ impl World {
     }
 }
 
-/// What an owner knows of a message by itself.
-enum Known {
-    /// It was sent in this term.
+/// The source from which an owner learns whether a message was already sent.
+enum DedupeSource {
+    /// The message was sent in this term.
     InFlight,
-    /// It is in the tail with which the term began.
+    /// The message is in the tail that the term started with.
     Tail,
-    AskTheStore,
+    Store,
 }
 
 impl State {
@@ -271,12 +277,12 @@ impl State {
         Some(to)
     }
 
-    /// Tells the salvage what came of it, and begins the next one when it is done.
-    fn told(mut self, actor: usize, brought: Brought) -> Result<Self, String> {
+    /// Passes a result to the salvage, and starts the next salvage once this one is complete.
+    fn advance_salvage(mut self, actor: usize, brought: SalvageResult) -> Result<Self, String> {
         let Some(serving) = self.serving(actor) else { return Ok(self) };
         let Some(salvage) = &mut serving.salvage else { return Ok(self) };
         if salvage.on(brought).is_err() {
-            // Another owner goes on with it.
+            // Another owner will continue the salvage.
             (serving.salvage, serving.forks) = (None, Vec::new());
         } else if salvage.is_closed() {
             serving.forks.remove(0);

@@ -1,11 +1,11 @@
-//! What a claimant can do next.
+//! The possible steps of a claimant.
 
 use hearth_conversation::shard::{Cas, Op, OpResult, Takeover, TakeoverError};
 use wire::{Epoch, Slot};
 
 use super::{
-    Action, Actor, Late, Mutant, QUORUM, READS, State, Steps, World, bit, frame, log_rows, nonce,
-    subsets,
+    Action, Actor, Mutant, PendingWrite, QUORUM, READS, State, Steps, World, bit, frame, log_rows,
+    nonce, subsets,
 };
 use crate::search::Step;
 
@@ -30,7 +30,7 @@ impl World {
                 if self.mutant == Some(Mutant::OwnModeObeyed) {
                     lease.fence_mode = self.fence_mode(actor);
                 }
-                let to = self.tell(to, actor, OpResult::Lease(lease));
+                let to = self.advance(to, actor, OpResult::Lease(lease));
                 found.push(Step { action: Action::ReadLease(actor), to });
             }
             Op::ReadCores { .. } => self.read_cores(state, actor, found),
@@ -63,12 +63,12 @@ impl World {
                 };
                 found.push(Step {
                     action: Action::Claim(actor),
-                    to: self.tell(to, actor, OpResult::Cas(cas)),
+                    to: self.advance(to, actor, OpResult::Cas(cas)),
                 });
-                let to = state.with_late(actor, Late::Claim { observed });
+                let to = state.with_late(actor, PendingWrite::Claim { observed });
                 found.push(Step {
                     action: Action::ClaimUnknown(actor),
-                    to: self.tell(to, actor, OpResult::Unknown),
+                    to: self.advance(to, actor, OpResult::Unknown),
                 });
             }
             Op::WriteFence { epoch } => self.write_fence(state, actor, epoch, found),
@@ -76,29 +76,30 @@ impl World {
             Op::ReadTail { from, .. } => self.read_tail(state, actor, from, found),
             Op::Rewrite { rows } => {
                 if self.mutant == Some(Mutant::NoRewrite) {
-                    let to = self.tell(state.clone(), actor, OpResult::Rewritten);
+                    let to = self.advance(state.clone(), actor, OpResult::Rewritten);
                     found.push(Step { action: Action::TailRewritten(actor), to });
                     return;
                 }
                 let mut worlds = vec![state.clone()];
                 for row in &rows {
-                    assert_eq!(row.frame, frame(row.at), "a row is rewritten as it is");
+                    assert_eq!(row.frame, frame(row.at), "a row is rewritten unchanged");
                     worlds = worlds.iter().flat_map(|world| world.with_durable(row.at)).collect();
                 }
                 for to in worlds {
-                    let to = self.tell(to, actor, OpResult::Rewritten);
+                    let to = self.advance(to, actor, OpResult::Rewritten);
                     found.push(Step { action: Action::TailRewritten(actor), to });
                 }
             }
             Op::Seal { epoch, start, .. } => {
                 let mut to = state.clone();
                 let cas = self.seal(&mut to, actor, epoch, start);
-                let to = to.starts_hold().and_then(|to| self.tell(to, actor, OpResult::Cas(cas)));
+                let to =
+                    to.starts_hold().and_then(|to| self.advance(to, actor, OpResult::Cas(cas)));
                 found.push(Step { action: Action::Seal(actor), to });
-                let to = state.with_late(actor, Late::Seal { epoch, start });
+                let to = state.with_late(actor, PendingWrite::Seal { epoch, start });
                 found.push(Step {
                     action: Action::SealUnknown(actor),
-                    to: self.tell(to, actor, OpResult::Unknown),
+                    to: self.advance(to, actor, OpResult::Unknown),
                 });
             }
         }
@@ -112,7 +113,7 @@ impl World {
             return;
         }
         if !self.fence_counts() {
-            let to = self.tell(state.clone(), actor, OpResult::Fenced);
+            let to = self.advance(state.clone(), actor, OpResult::Fenced);
             found.push(Step { action: Action::FenceAtQuorum(actor), to });
             return;
         }
@@ -130,28 +131,28 @@ impl World {
             }
             found.push(Step {
                 action: Action::FenceAtQuorum(actor),
-                to: self.tell(to, actor, OpResult::Fenced),
+                to: self.advance(to, actor, OpResult::Fenced),
             });
         }
     }
 
-    /// They are read now, or were read ahead.
+    /// Reads the marks, yielding either their current values or the values from an earlier read.
     fn read_marks(&self, state: &State, actor: usize, found: &mut Steps) {
         let mut to = state.clone();
         let Actor::Claimant { checkpoint_ahead, .. } = &mut to.actors[actor] else { return };
         for mark in [checkpoint_ahead.take(), state.checkpoint] {
             let marks = OpResult::Marks { checkpoint: mark, committed: mark };
-            let to = self.tell(to.clone(), actor, marks);
+            let to = self.advance(to.clone(), actor, marks);
             found.push(Step { action: Action::ReadMarks(actor), to });
         }
     }
 
-    /// Asks one replica for the tail; with the second, the read is complete.
+    /// Reads the tail from one replica. The quorum read completes with the second replica.
     fn read_tail(&self, state: &State, actor: usize, from: Slot, found: &mut Steps) {
         if let Actor::Claimant { machine, early_tail: Some(early), .. } = &state.actors[actor]
             && matches!(machine.next(), Some(Op::ReadTail { .. }))
         {
-            let to = self.tell(state.clone(), actor, OpResult::Tail(log_rows(*early, from)));
+            let to = self.advance(state.clone(), actor, OpResult::Tail(log_rows(*early, from)));
             found.push(Step { action: Action::ReadTailAtOne(actor), to });
             return;
         }
@@ -184,7 +185,7 @@ impl World {
                     if early {
                         Ok(to)
                     } else {
-                        self.tell(to, actor, OpResult::Tail(log_rows(rows, from)))
+                        self.advance(to, actor, OpResult::Tail(log_rows(rows, from)))
                     }
                 };
                 found.push(Step { action: Action::ReadTailAtOne(actor), to });
@@ -192,9 +193,9 @@ impl World {
         }
     }
 
-    /// Tells the machine, and issues at once what it wants written: a write can only gain by being
-    /// issued early.
-    pub(super) fn tell(
+    /// Passes a result to the state machine and immediately issues the writes that it requests.
+    /// Issuing a write early only adds possible behaviors.
+    pub(super) fn advance(
         &self,
         mut to: State,
         actor: usize,
@@ -217,7 +218,7 @@ impl World {
                 Op::WriteFence { .. } if self.mutant == Some(Mutant::TailReadBeforeFence) => {}
                 Op::WriteFence { epoch } => to.fences |= u8::from(self.fence_counts()) << epoch.0,
                 Op::ReadMarks { .. } => *checkpoint_ahead = to.checkpoint,
-                other => return Err(format!("the model does not know {other:?} ahead")),
+                other => return Err(format!("the model cannot perform {other:?} early")),
             }
         }
         match machine.next() {
@@ -235,7 +236,10 @@ impl World {
                     .map_err(|lost| lost.to_string())?;
             }
             None => {
-                let term = machine.clone().finished().ok_or("ended, neither lost nor finished")?;
+                let term = machine
+                    .clone()
+                    .finished()
+                    .ok_or("the takeover ended without losing or finishing")?;
                 to.begin(actor, &term, self.bounds)?;
             }
             _ => {}

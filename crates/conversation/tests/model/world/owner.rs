@@ -1,4 +1,4 @@
-//! What an owner can do next.
+//! The possible steps of an owner.
 
 use hearth_conversation::log::LogRow;
 use hearth_conversation::shard::owner::Appended;
@@ -27,16 +27,17 @@ impl World {
         }
         for slot in (next.0 - owner.in_flight() as u64..next.0).map(Slot) {
             let at = Position { epoch, slot };
-            // An unknown outcome: the same frame in the same slot, unless it is known to be there
-            // by now.
-            let again = owner.clone().on_append(slot, Appended::Unknown).expect("the term goes on");
+            // After an unknown outcome, the owner retries the same frame in the same slot, unless
+            // it is already known to be durable.
+            let again =
+                owner.clone().on_append(slot, Appended::Unknown).expect("the term has not ended");
             if again.is_none() || durable & (1 << slot.0) != 0 {
                 continue;
             }
             assert_eq!(again, Some(LogRow { at, frame: frame(at) }));
             for mut to in state.with_durable(at) {
                 if let Actor::Owner { owner, durable, .. } = &mut to.actors[actor] {
-                    owner.on_append(slot, Appended::Durable).expect("the term goes on");
+                    owner.on_append(slot, Appended::Durable).expect("the term has not ended");
                     if self.mutant == Some(Mutant::AcksOutOfOrder) {
                         *durable |= 1 << slot.0;
                     }
@@ -73,8 +74,8 @@ impl World {
             Read { id, ticket: None, seen: 0 }
         } else {
             let Some(ticket) = owner.start_fence_read() else { return };
-            // Reads under way cover different slots, so how many slots are durable tells them
-            // apart.
+            // Concurrent reads cover different slots, so the number of durable slots distinguishes
+            // them.
             Read {
                 id: reads.iter().map(|read| read.id).max().unwrap_or(0) + 1,
                 ticket: Some(ticket),
@@ -87,7 +88,7 @@ impl World {
         if self.mutant == Some(Mutant::NoFenceRead) {
             found.push(Step { action, to: to.fence_read(actor, index, Epoch(0)) });
         } else if self.bounds.reduced {
-            // A read that had started earlier, before more was durable, would only acknowledge
+            // A read that started earlier, when fewer slots were durable, would only acknowledge
             // less.
             self.read_fence(&to, actor, index, id, found);
         } else {
@@ -95,7 +96,7 @@ impl World {
         }
     }
 
-    /// Asks one replica for the fence; with the second, the read is complete.
+    /// Reads the fence from one replica. The quorum read completes with the second replica.
     fn read_fence(&self, state: &State, actor: usize, index: usize, id: usize, found: &mut Steps) {
         assert!(id < READS);
         let mine = 1u64 << (actor * READS + id);

@@ -1,15 +1,15 @@
-//! What the steps do to the state, and what must hold in it.
+//! State transitions and invariant checks.
 
 use hearth_conversation::log::LogRow;
 use hearth_conversation::shard::{Owner, Term};
 use wire::{Epoch, Position, Slot};
 
 use super::{
-    Actor, Bounds, Late, QUORUM, READS, Replica, Rows, State, bit, frame, log_rows, nonce,
+    Actor, Bounds, PendingWrite, QUORUM, READS, Replica, Rows, State, bit, frame, log_rows, nonce,
 };
 
 impl State {
-    pub(super) fn with_late(&self, actor: usize, late: Late) -> Self {
+    pub(super) fn with_late(&self, actor: usize, late: PendingWrite) -> Self {
         let mut to = self.clone();
         let late = (actor as u8, late);
         if !to.late.contains(&late) {
@@ -19,7 +19,7 @@ impl State {
         to
     }
 
-    /// The ways in which this row can have come to be at a quorum.
+    /// Returns every state in which this row has reached a quorum.
     pub(super) fn with_durable(&self, at: Position) -> Vec<Self> {
         let row = 1 << bit(at);
         let has = |replica: &Replica| replica.rows & row != 0;
@@ -28,8 +28,8 @@ impl State {
         }
         let mut ways = Vec::new();
         for (one, two) in [(0, 1), (0, 2), (1, 2)] {
-            // Where it is already, it is; whether it is at the third as well, only who looks there
-            // will know.
+            // The quorum includes any replica that already has the row. Whether the third replica
+            // has it is decided when that replica is read.
             if (0..3).all(|index| index == one || index == two || !has(&self.replicas[index])) {
                 let mut to = self.clone();
                 to.rows |= row;
@@ -73,8 +73,9 @@ impl State {
         self.actors[actor] =
             Actor::Owner { owner: Owner::new(term), reads: Vec::new(), durable: 0 };
         self.term_begins(actor);
-        // A frame that never arrives is one that was not appended, so appending all at once leaves
-        // nothing out; but for an owner that lets go when nothing is open.
+        // A frame that never arrives is equivalent to one that was never appended, so appending all
+        // frames at once loses no behavior. The exception is an owner that releases the shard,
+        // which requires that no append is pending.
         if bounds.reduced && !bounds.releases() {
             for _ in term.start.0..bounds.slots {
                 self.append(actor);
@@ -86,7 +87,7 @@ impl State {
     pub(super) fn append(&mut self, actor: usize) {
         let Actor::Owner { owner, .. } = &mut self.actors[actor] else { return };
         let at = Position { epoch: owner.epoch(), slot: owner.next_slot() };
-        let row = owner.append(frame(at)).expect("the term goes on");
+        let row = owner.append(frame(at)).expect("the term has not ended");
         assert_eq!(row, LogRow { at, frame: frame(at) });
         self.rows |= 1 << bit(at);
     }
@@ -107,7 +108,7 @@ impl State {
                 Ok(acked) => acked.collect(),
                 Err(_) => return Ok(self.stop(actor)),
             },
-            // The mutant's own idea of what may be acknowledged.
+            // The mutant applies its own rule for what may be acknowledged.
             None if fence > epoch => return Ok(self.stop(actor)),
             None => (0..8).filter(|slot| read.id & (1 << slot) != 0).collect(),
         };
@@ -126,7 +127,7 @@ impl State {
         Ok(self)
     }
 
-    /// The mutant's own idea of what may be acknowledged: whatever is durable.
+    /// Mutant only: acknowledges every durable slot, regardless of order.
     pub(super) fn acknowledge_at_once(mut self, actor: usize) -> Result<Self, String> {
         let Actor::Owner { owner, durable, .. } = &mut self.actors[actor] else { return Ok(self) };
         let (epoch, slots) = (owner.epoch(), std::mem::take(durable));
@@ -155,25 +156,29 @@ impl State {
         if self.lease.starts.owns(at) {
             Ok(())
         } else {
-            Err(format!("{at:?} is acknowledged, and is void"))
+            Err(format!("{at:?} is acknowledged but void"))
         }
     }
 
-    /// What is committed counts by the starts, which is what consumers go by.
+    /// Checks that every committed row is valid according to the epoch starts, which consumers rely
+    /// on.
     pub(super) fn starts_hold(self) -> Result<Self, String> {
         for (slot, epoch) in self.committed.iter().enumerate() {
             let Some(epoch) = *epoch else { continue };
             let at = Position { epoch, slot: Slot(slot as u64) };
             if !self.lease.starts.owns(at) {
-                return Err(format!("{at:?} was committed and is void by the starts"));
+                return Err(format!(
+                    "{at:?} was committed but is void according to the epoch starts"
+                ));
             }
         }
         Ok(self)
     }
 
-    /// Forgets what nobody can tell any more, so that states which differ only in that become one.
+    /// Discards state that can no longer be observed, so that states which differ only in those
+    /// parts are merged.
     pub(super) fn reduce(&mut self, bounds: Bounds) {
-        // Rows of an epoch at or past the start of a newer one count for nobody who can still seal
+        // Rows at or past the start of a newer epoch are void for every actor that can still seal
         // or serve.
         let void = log_rows(Rows::MAX, Slot(0)).iter().fold(0, |void, row| {
             let newer = self
@@ -184,23 +189,25 @@ impl State {
             if newer { void | 1 << bit(row.at) } else { void }
         });
         self.rows &= !void;
-        // Conditional writes whose condition can never hold again.
+        // Drop conditional writes whose condition can never hold again.
         let Self { lease, late, lives, .. } = self;
         late.retain(|(actor, late)| match late {
-            Late::Claim { observed } => *observed == lease.epoch,
-            Late::Seal { epoch, .. } => {
+            PendingWrite::Claim { observed } => *observed == lease.epoch,
+            PendingWrite::Seal { epoch, .. } => {
                 *epoch == lease.epoch && lease.nonce == nonce(usize::from(*actor)) && !lease.sealed
             }
-            Late::Renew { from } => {
+            PendingWrite::RenewalOp { from } => {
                 lives[usize::from(*actor)].beat == *from && !lives[usize::from(*actor)].broken
             }
-            Late::Break { incarnation, beat } => {
+            PendingWrite::Break { incarnation, beat } => {
                 lives[usize::from(*incarnation)].beat == *beat
                     && !lives[usize::from(*incarnation)].broken
             }
-            Late::Release { epoch, .. } => *epoch == lease.epoch && lease.released.is_none(),
+            PendingWrite::Release { epoch, .. } => {
+                *epoch == lease.epoch && lease.released.is_none()
+            }
         });
-        // An owner that has acknowledged everything does nothing more.
+        // An owner that has acknowledged every slot takes no further steps.
         let slots = self.committed.len() as u64;
         for actor in &mut self.actors {
             match actor {
@@ -215,7 +222,7 @@ impl State {
                 _ => {}
             }
         }
-        // A fence that is over nobody's epoch.
+        // A fence that does not exceed any actor's epoch has no effect.
         let low = self.actors.iter().filter_map(|actor| match actor {
             Actor::Claimant { machine, .. } => Some(machine.epoch().unwrap_or(lease.epoch)),
             Actor::Owner { owner, .. } => Some(owner.epoch()),

@@ -1,47 +1,47 @@
-//! Time, and the timed leases of the processes (rules L1-L7).
+//! Time and the timed leases of processes (rules L1-L7).
 //!
-//! Every claimant is a process with a life of its own, registered when time begins. Time goes in
-//! ticks, whenever it likes.
-//! **Clocks are bad**: each reading shows the tick or the one after it, so that any two readings of a clock are off by up to
-//! one tick from the time between them, whichever way hurts; with a lease of two ticks and a margin
-//! of one that is exactly as bad as the margin bears. Where only one of the two readings can hurt,
-//! only that one is searched (`reduced`).
+//! Every claimant is a process with its own incarnation, registered at time zero. Time advances in
+//! ticks, at arbitrary points. **Clocks are inaccurate**: each reading shows the current tick or
+//! the next one, so an interval measured between two readings can be off by one tick in either
+//! direction. With a lease of two ticks and a margin of one, this is exactly the largest error that
+//! the margin allows. If only one of the two possible readings can cause a violation, a `reduced`
+//! search explores only that one.
 
 use std::time::Duration;
 
-use hearth_conversation::shard::renewal::{Hold, Renew, Renewed};
+use hearth_conversation::shard::renewal::{LeaseGrant, RenewalOp, RenewalResult};
 use hearth_conversation::shard::{
     AckBy, Beat, Cas, ClockError, CoreLease, Nonce, Op, OpResult, Renewal, Timing, Uptime,
 };
 
-use super::{Action, Actor, Late, Mutant, State, Steps, World, nonce};
+use super::{Action, Actor, Mutant, PendingWrite, State, Steps, World, nonce};
 use crate::search::Step;
 
 const TICK: Duration = Duration::from_millis(3);
 const LEASE_TICKS: u32 = 2;
 const MARGIN_TICKS: u32 = 1;
 
-/// How much of time.
+/// Bounds for the timed part of the model.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timed {
     pub(crate) ticks: u8,
-    /// To which each life may come.
+    /// The highest beat that each incarnation may reach.
     pub(crate) beats: u64,
-    /// Every second claimant reads the fence instead.
+    /// Whether every second claimant uses fence reads instead of a lease.
     pub(crate) mixed: bool,
-    /// Owners may let go.
+    /// Whether owners may release the shard.
     pub(crate) releases: bool,
 }
 
-/// A life, as its row and its process have it.
+/// The state of an incarnation, both in its row and in its process.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct LifeState {
+pub(super) struct IncarnationState {
     pub(super) beat: Beat,
     pub(super) broken: bool,
-    /// None: nobody acknowledges by it any more.
+    /// `None` once no owner acknowledges under this lease any more.
     renewal: Option<Renewal>,
-    /// Mutants only: what the process takes for the end of its lease, the clock at its last try to
-    /// renew it, and when its term began.
+    /// Mutants only: the lease expiry that the process assumes, the time of its last renewal
+    /// attempt, and the start of its term.
     until: Option<Uptime>,
     tried: Option<Uptime>,
     began: Option<Uptime>,
@@ -57,15 +57,15 @@ impl World {
         let margin = if small { Duration::ZERO } else { TICK * MARGIN_TICKS };
         let rate_ppm_max = if small { 0 } else { 1_000_000 / LEASE_TICKS };
         let clocks = ClockError { rate_ppm_max, granularity: Duration::ZERO };
-        Timing::new(TICK * LEASE_TICKS, margin, clocks).expect("the margin is what the clocks need")
+        Timing::new(TICK * LEASE_TICKS, margin, clocks).expect("the margin covers the clock error")
     }
 
-    pub(super) fn lives_at_the_start(&self) -> Vec<LifeState> {
+    pub(super) fn lives_at_the_start(&self) -> Vec<IncarnationState> {
         let incarnation = |actor| {
             let mut renewal = Renewal::new(nonce(actor), self.timing());
-            renewal.next(clock(0, true)).expect("nobody broke it");
-            renewal.on(Renewed::Cas(Cas::Applied)).expect("nobody broke it");
-            LifeState {
+            renewal.next(clock(0, true)).expect("the lease has not been revoked");
+            renewal.on(RenewalResult::Cas(Cas::Applied)).expect("the lease has not been revoked");
+            IncarnationState {
                 beat: Beat(1),
                 broken: false,
                 renewal: Some(renewal),
@@ -81,7 +81,8 @@ impl World {
         }
     }
 
-    /// Readings of a clock that can make a difference: `worst` is the one that hurts.
+    /// Returns the clock readings worth exploring. `worst` selects the one that can cause a
+    /// violation.
     fn readings(&self, state: &State, worst: bool) -> impl Iterator<Item = Uptime> + use<> {
         let (now, reduced) = (state.now, self.bounds.reduced);
         [false, true]
@@ -96,7 +97,8 @@ impl World {
             Actor::Claimant { machine, .. } => matches!(machine.next(), Some(Op::WaitUntil { .. })),
             _ => false,
         };
-        // Time that passes while nobody waits only brings an owner's end nearer.
+        // Time that passes while no claimant is waiting only brings the expiry of an owner's lease
+        // closer.
         let matters = !self.bounds.reduced || state.actors.iter().any(waits);
         let watched_early = self.mutant == Some(Mutant::WatchFromTheSend);
         if state.now < timed.ticks && (matters || watched_early) {
@@ -116,22 +118,22 @@ impl World {
             let mut to = state.clone();
             let Some(renewal) = &mut to.lives[actor].renewal else { return };
             match renewal.next(now) {
-                Ok(Renew::Beat { from, .. }) if from.0 < timed.beats => {
+                Ok(RenewalOp::Beat { from, .. }) if from.0 < timed.beats => {
                     if self.mutant == Some(Mutant::RetryRestartsTheLease) {
                         to.lives[actor].tried = Some(now);
                     }
-                    let mut unknown = to.with_late(actor, Late::Renew { from });
-                    unknown.told(actor, Renewed::Unknown);
+                    let mut unknown = to.with_late(actor, PendingWrite::RenewalOp { from });
+                    unknown.on_renewal_result(actor, RenewalResult::Unknown);
                     found.push(Step { action: Action::RenewUnknown(actor), to: Ok(unknown) });
                     let cas = self.renew(&mut to, actor, from);
                     let applied = cas == Cas::Applied;
-                    to.told(actor, Renewed::Cas(cas));
+                    to.on_renewal_result(actor, RenewalResult::Cas(cas));
                     if applied {
-                        self.take_for_longer(&mut to, actor, now);
+                        self.overestimate_lease(&mut to, actor, now);
                     }
-                    found.push(Step { action: Action::Renew(actor), to: Ok(to) });
+                    found.push(Step { action: Action::RenewalOp(actor), to: Ok(to) });
                 }
-                Ok(Renew::Read { .. }) => {
+                Ok(RenewalOp::Read { .. }) => {
                     let incarnation = &to.lives[actor];
                     let (beat, broken) = (incarnation.beat, incarnation.broken);
                     let row = CoreLease {
@@ -141,9 +143,9 @@ impl World {
                         broken,
                     };
                     let before = to.lives[actor].hold();
-                    to.told(actor, Renewed::Row(Some(row)));
+                    to.on_renewal_result(actor, RenewalResult::Row(Some(row)));
                     if to.lives[actor].hold() != before {
-                        self.take_for_longer(&mut to, actor, now);
+                        self.overestimate_lease(&mut to, actor, now);
                     }
                     found.push(Step { action: Action::ReadRenewed(actor), to: Ok(to) });
                 }
@@ -152,8 +154,9 @@ impl World {
         }
     }
 
-    /// What a wrong process takes for the end of its lease, when a beat is confirmed.
-    fn take_for_longer(&self, to: &mut State, actor: usize, now: Uptime) {
+    /// Mutants only: sets the incorrect lease expiry that the process assumes when a beat is
+    /// confirmed.
+    fn overestimate_lease(&self, to: &mut State, actor: usize, now: Uptime) {
         let incarnation = &mut to.lives[actor];
         let start = if self.mutant == Some(Mutant::LeaseStartAtTheReply) {
             Some(now)
@@ -190,7 +193,7 @@ impl World {
     }
 
     pub(super) fn read_cores(&self, state: &State, actor: usize, found: &mut Steps) {
-        let row = |(index, incarnation): (usize, &LifeState)| CoreLease {
+        let row = |(index, incarnation): (usize, &IncarnationState)| CoreLease {
             node: self.nodes[index].clone(),
             incarnation: nonce(index),
             beat: incarnation.beat,
@@ -200,7 +203,7 @@ impl World {
         for replied_at in self.readings(state, false) {
             let early = self.mutant == Some(Mutant::WatchFromTheSend);
             let replied_at = if early { clock(0, false) } else { replied_at };
-            let to = self.tell(
+            let to = self.advance(
                 state.clone(),
                 actor,
                 OpResult::Cores { leases: leases.clone(), replied_at },
@@ -214,7 +217,7 @@ impl World {
             let short = self.mutant == Some(Mutant::ShortWait);
             let enough = if short { now.after(TICK * MARGIN_TICKS) } else { now };
             if enough >= until {
-                let to = self.tell(state.clone(), actor, OpResult::Clock(enough));
+                let to = self.advance(state.clone(), actor, OpResult::Clock(enough));
                 found.push(Step { action: Action::Waited(actor), to });
             }
         }
@@ -233,26 +236,27 @@ impl World {
         for &(incarnation, beat) in lives {
             let index = (0..self.bounds.claimants)
                 .find(|&index| nonce(index) == incarnation)
-                .expect("it was listed");
+                .expect("the incarnation was listed");
             if self.broken(&mut to, index, beat) == Cas::Refused
                 && self.mutant != Some(Mutant::BlindClaim)
             {
                 all = Cas::Refused;
             }
-            unknown = unknown.with_late(actor, Late::Break { incarnation: index as u8, beat });
+            unknown =
+                unknown.with_late(actor, PendingWrite::Break { incarnation: index as u8, beat });
         }
         found.push(Step {
             action: Action::BreakCores(actor),
-            to: self.tell(to, actor, OpResult::Cas(all)),
+            to: self.advance(to, actor, OpResult::Cas(all)),
         });
         found.push(Step {
             action: Action::BreakUnknown(actor),
-            to: self.tell(unknown, actor, OpResult::Unknown),
+            to: self.advance(unknown, actor, OpResult::Unknown),
         });
     }
 
     pub(super) fn broken(&self, to: &mut State, incarnation: usize, beat: Beat) -> Cas {
-        let LifeState { beat: found, broken, .. } = &mut to.lives[incarnation];
+        let IncarnationState { beat: found, broken, .. } = &mut to.lives[incarnation];
         if *found == beat {
             *broken = true;
             Cas::Applied
@@ -261,7 +265,7 @@ impl World {
         }
     }
 
-    /// Reads the clock and acknowledges what was durable before.
+    /// Reads the clock and acknowledges the slots that were durable before the read.
     pub(super) fn clock_steps(&self, state: &State, actor: usize, found: &mut Steps) {
         let Actor::Owner { owner, durable, .. } = &state.actors[actor] else { return };
         let out_of_order = self.mutant == Some(Mutant::AcksOutOfOrder);
@@ -281,7 +285,8 @@ impl World {
             } else if let Some(ticket) = owner.start_clock_read() {
                 let Actor::Owner { owner, .. } = &mut to.actors[actor] else { continue };
                 let epoch = owner.epoch();
-                let acked = owner.on_clock(ticket, now, Some(hold)).expect("the term goes on");
+                let acked =
+                    owner.on_clock(ticket, now, Some(hold)).expect("the term has not ended");
                 found.push(Step {
                     action: Action::Acknowledge(actor),
                     to: to.acknowledged(epoch, acked),
@@ -290,7 +295,8 @@ impl World {
         }
     }
 
-    /// Lets the shard go, when nothing is open; the mutant always, and goes on.
+    /// Releases the shard if no append is pending. The mutant releases it at any time and continues
+    /// serving.
     pub(super) fn release_steps(&self, state: &State, actor: usize, found: &mut Steps) {
         let goes_on = self.mutant == Some(Mutant::AckAfterRelease);
         let mut to = state.clone();
@@ -301,24 +307,24 @@ impl World {
         if !goes_on {
             to.actors[actor] = Actor::Gone;
         }
-        let unknown = to.with_late(actor, Late::Release { epoch, end });
+        let unknown = to.with_late(actor, PendingWrite::Release { epoch, end });
         found.push(Step { action: Action::ReleaseUnknown(actor), to: Ok(unknown) });
         to.lease = to.lease.released_at(epoch, nonce(actor), end).unwrap_or(to.lease);
         found.push(Step { action: Action::Release(actor), to: Ok(to) });
     }
 }
 
-impl LifeState {
-    fn hold(&self) -> Option<Hold> {
+impl IncarnationState {
+    fn hold(&self) -> Option<LeaseGrant> {
         let hold = self.renewal.as_ref()?.hold()?;
-        Some(Hold { until: self.until.unwrap_or(hold.until), ..hold })
+        Some(LeaseGrant { until: self.until.unwrap_or(hold.until), ..hold })
     }
 }
 
 impl State {
-    fn told(&mut self, actor: usize, renewed: Renewed) {
+    fn on_renewal_result(&mut self, actor: usize, renewed: RenewalResult) {
         let incarnation = &mut self.lives[actor];
-        // One that learns that it is broken stops; its rows stand as they are.
+        // A process that learns of its revocation stops renewing. Its rows remain unchanged.
         if let Some(renewal) = &mut incarnation.renewal
             && renewal.on(renewed).is_err()
         {
@@ -333,8 +339,8 @@ impl State {
         }
     }
 
-    /// Forgets what lives nobody acknowledges by know of time, and owners whose time is over for
-    /// good.
+    /// Discards the timing state of incarnations that no owner uses, and removes owners whose lease
+    /// has expired permanently.
     pub(super) fn reduce_time(&mut self, timed: Timed, keep_began: bool) {
         let now = clock(self.now, false);
         for (actor, incarnation) in self.actors.iter_mut().zip(&mut self.lives) {
@@ -357,8 +363,8 @@ impl State {
     }
 }
 
-/// Whether the process may still find out that its last beat was written.
-fn may_be_confirmed(incarnation: &LifeState) -> bool {
+/// Returns whether the process may still learn that its last beat was written.
+fn may_be_confirmed(incarnation: &IncarnationState) -> bool {
     let at =
         |beat: Beat| incarnation.renewal.as_ref().is_some_and(|renewal| renewal.beat() == beat);
     !incarnation.broken && !at(incarnation.beat)

@@ -1,4 +1,4 @@
-//! `hearth admin ca`: the authority of a mesh, and the certificates of its nodes.
+//! `hearth admin ca`: manages a mesh's certificate authority and its node certificates.
 
 use std::fs;
 use std::io;
@@ -107,13 +107,13 @@ enum Verb {
     },
 }
 
-/// Certificates hold so long by default: a stolen one is worth nothing after that.
+/// Default validity period of a certificate, which limits how long a stolen one can be used.
 const DAYS: u32 = 90;
 
-/// Does it.
+/// Runs `hearth admin ca`.
 ///
 /// # Errors
-/// When something is there already, or cannot be read or written.
+/// Fails if an output already exists, or a file cannot be read or written.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let (written, json) = match &options.verb {
         Verb::Init { dir, force, json } => (init(dir, *force)?, *json),
@@ -138,7 +138,10 @@ fn init(dir: &Path, force: bool) -> anyhow::Result<Vec<PathBuf>> {
     if let Some(there) = authority::is_there(dir)
         && !force
     {
-        bail!("{} is there: take another --dir, or replace it with --force", there.display());
+        bail!(
+            "{} already exists; choose another --dir or use --force to overwrite it",
+            there.display()
+        );
     }
     authority::create(dir)?;
     Ok(authority::files(dir).into())
@@ -153,15 +156,18 @@ fn issue(
 ) -> anyhow::Result<Vec<PathBuf>> {
     let file = world.display();
     let text =
-        fs::read_to_string(world).with_context(|| format!("cannot read the world {file}"))?;
-    let world = World::parse(&text).map_err(|mistakes| anyhow::anyhow!("{file}: {mistakes}"))?;
+        fs::read_to_string(world).with_context(|| format!("cannot read the world file {file}"))?;
+    let world = World::parse(&text).map_err(|errors| anyhow::anyhow!("{file}: {errors}"))?;
     let node = world.node_named(node).context("--node")?;
     let ca = authority::load(dir)?;
     let there = [CERT, KEY, authority::CERT_FILE].map(|name| out.join(name));
     if let Some(there) = there.iter().find(|path| path.exists())
         && !force
     {
-        bail!("{} is there: take another --out, or replace it with --force", there.display());
+        bail!(
+            "{} already exists; choose another --out or use --force to overwrite it",
+            there.display()
+        );
     }
     write(&ca, &node, out, days)
 }
@@ -181,7 +187,10 @@ fn renew(dir: &Path, out: &Path, days: u32) -> anyhow::Result<Vec<PathBuf>> {
     let ca = authority::load(dir)?;
     let cert = out.join(CERT);
     let pem = fs::read_to_string(&cert).with_context(|| {
-        format!("cannot read {}: a first one is made by `hearth admin ca issue`", cert.display())
+        format!(
+            "cannot read {} (use `hearth admin ca issue` to create the first certificate)",
+            cert.display()
+        )
     })?;
     let node = mesh::node_of_pem(&pem).with_context(|| cert.display().to_string())?;
     write(&ca, &node, out, days)
@@ -198,7 +207,7 @@ fn revoke(cert: &Path, list: &Path) -> anyhow::Result<Vec<PathBuf>> {
     };
     let revoked = Admission::revoked_in(&before).with_context(|| list.display().to_string())?;
     if revoked.contains(&serial) {
-        bail!("{} has {serial} already", list.display());
+        bail!("{} already lists serial number {serial}", list.display());
     }
     let gap = if before.is_empty() || before.ends_with('\n') { "" } else { "\n" };
     authority::write(list, &format!("{before}{gap}{serial} # {node}\n"))?;
@@ -220,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_issued_proves_the_node_and_is_private() {
+    fn an_issued_certificate_identifies_the_node_and_its_key_is_private() {
         let dir = tempfile::tempdir().unwrap();
         let (ca, out) = (dir.path().join("ca"), dir.path().join("out"));
         init(&ca, false).unwrap();
@@ -241,11 +250,11 @@ mod tests {
     }
 
     #[test]
-    fn a_renewed_certificate_is_of_the_same_node_and_the_old_one_can_be_revoked() {
+    fn renewal_keeps_the_node_id_and_the_old_certificate_can_be_revoked() {
         let dir = tempfile::tempdir().unwrap();
         let (ca, out) = (dir.path().join("ca"), dir.path().join("out"));
         let list = dir.path().join("revoked.txt");
-        assert!(renew(&ca, &out, 1).is_err(), "no authority yet");
+        assert!(renew(&ca, &out, 1).is_err(), "the CA does not exist yet");
         init(&ca, false).unwrap();
         let why = format!("{:#}", renew(&ca, &out, 1).unwrap_err());
         assert!(why.contains("hearth admin ca issue"), "{why}");
@@ -268,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_overwritten_unless_one_insists() {
+    fn existing_files_are_overwritten_only_with_force() {
         let dir = tempfile::tempdir().unwrap();
         let (ca, out, world) = (dir.path().join("ca"), dir.path().join("out"), world(dir.path()));
         init(&ca, false).unwrap();
@@ -281,14 +290,14 @@ mod tests {
         let name = World::default_world().name_of(&"r1/core/1".parse().unwrap());
         issue(&ca, &name, &world, (&out, DAYS), false).unwrap();
         let again = issue(&ca, &name, &world, (&out, DAYS), false).unwrap_err().to_string();
-        assert!(again.contains("node.pem is there") && again.contains("--force"), "{again}");
+        assert!(again.contains("node.pem already exists") && again.contains("--force"), "{again}");
         issue(&ca, &name, &world, (&out, DAYS), true).unwrap();
         init(&ca, true).unwrap();
         assert_ne!(fs::read(ca.join("ca.pem")).unwrap(), first);
     }
 
     #[test]
-    fn what_is_missing_or_wrong_is_told_with_the_cure() {
+    fn errors_for_missing_or_invalid_input_include_a_hint() {
         let dir = tempfile::tempdir().unwrap();
         let (ca, out, world) = (dir.path().join("ca"), dir.path().join("out"), world(dir.path()));
         let name = World::default_world().name_of(&"r1/core/1".parse().unwrap());
@@ -301,7 +310,7 @@ mod tests {
         assert!(why("atlantis/core/1", &world).contains("it has: "));
         assert!(
             why(&name, Path::new("/nowhere/world.toml"))
-                .contains("cannot read the world /nowhere/world.toml")
+                .contains("cannot read the world file /nowhere/world.toml")
         );
         init(&ca, false).unwrap();
         fs::set_permissions(ca.join("ca.key.pem"), fs::Permissions::from_mode(0o644)).unwrap();

@@ -1,4 +1,4 @@
-//! `hearth admin keys`: the signing keys that all edges of a mesh share.
+//! `hearth admin keys`: manages the signing keys shared by all edges of a mesh.
 
 use std::path::PathBuf;
 
@@ -35,10 +35,10 @@ enum Verb {
     },
 }
 
-/// Does it.
+/// Runs `hearth admin keys`.
 ///
 /// # Errors
-/// When the folder cannot be written, or holds what is no key.
+/// Fails if the directory is not writable or contains an invalid key file.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let Verb::Init { dir, dev, json } = &options.verb;
     let stream = StreamKey::load_or_create(dir)?.public_key().kid();
@@ -59,13 +59,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_that_are_there_stay() {
+    fn existing_keys_are_kept() {
         let dir = tempfile::tempdir().unwrap();
         let init =
             |dev| run(&Options { verb: Verb::Init { dir: dir.path().into(), dev, json: false } });
         init(false).unwrap();
         let first = StreamKey::load(dir.path()).unwrap().public_key();
-        assert!(DevIssuer::load(dir.path()).is_err(), "no development key unless asked for");
+        assert!(
+            DevIssuer::load(dir.path()).is_err(),
+            "a development key is created only with --dev"
+        );
         init(true).unwrap();
         assert_eq!(StreamKey::load(dir.path()).unwrap().public_key(), first);
         DevIssuer::load(dir.path()).unwrap();

@@ -10,11 +10,11 @@ fn pool(name: &str, seed: u64) -> Pool {
 
 struct Trusting;
 
-impl Senses for Trusting {
+impl LocalView for Trusting {
     fn admits(&self, _node: &NodeId) -> bool {
         true
     }
-    fn hears(&self, _node: &NodeId) -> bool {
+    fn has_healthy_link(&self, _node: &NodeId) -> bool {
         false
     }
     fn latest_incarnation(&self) -> u64 {
@@ -22,7 +22,7 @@ impl Senses for Trusting {
     }
 }
 
-/// Everything that is on its way arrives, and what is said to it, and so on.
+/// Delivers datagrams between the pools until neither has anything left to send.
 fn exchange(pools: &mut [Pool; 2]) {
     loop {
         let mut posts = Vec::new();
@@ -53,10 +53,10 @@ fn knows_draining(pool: &Pool) -> bool {
     pool.members().next().is_some_and(|member| member.draining)
 }
 
-/// What the simulator found (seed 1003723): each went on to write to what the other had been,
-/// so both took every shard.
+/// Regression test for simulator seed 1003723: each node kept addressing the other's old identity,
+/// so both claimed every shard.
 #[tokio::test(start_paused = true)]
-async fn two_that_change_at_the_same_time_hear_of_it() {
+async fn two_nodes_that_change_identity_simultaneously_learn_of_both_changes() {
     let mut pools = joined();
     for draining in [true, false, true] {
         pools.iter_mut().for_each(|pool| pool.set_draining(draining));
@@ -70,7 +70,7 @@ async fn two_that_change_at_the_same_time_hear_of_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_suspect_that_is_heard_again_lives_although_its_objection_has_not_come() {
+async fn a_suspect_that_becomes_reachable_stays_alive_without_a_refutation() {
     let [mut pool, other] = joined();
     let (unheard, grace) = ([(other.me().node.clone(), 1)], Duration::from_millis(500));
     let start = Instant::now();

@@ -20,7 +20,7 @@ fn edge(text: &str) -> Result<EdgeConfig, String> {
 }
 
 #[test]
-fn a_core_needs_to_know_who_it_is_and_where_its_store_is_and_all_else_has_a_default() {
+fn a_core_requires_only_its_identity_and_its_store() {
     let config = core(CORE).unwrap();
     let common = &config.common;
     assert_eq!(common.who.world, common.file.with_file_name("world.toml"));
@@ -43,7 +43,7 @@ fn a_core_needs_to_know_who_it_is_and_where_its_store_is_and_all_else_has_a_defa
 }
 
 #[test]
-fn the_defaults_of_the_store_are_those_of_its_options() {
+fn store_defaults_match_the_scylla_options() {
     let config = core(CORE).unwrap().store;
     let options = ::store::scylla::ScyllaOptions::new(vec![], wire::RegionId(1), vec![], vec![]);
     assert_eq!(config.copies.get(), options.copies);
@@ -55,7 +55,7 @@ fn the_defaults_of_the_store_are_those_of_its_options() {
 }
 
 #[test]
-fn datacenters_may_be_a_section_of_their_own_and_paths_lie_beside_the_file() {
+fn datacenters_can_be_a_subtable_and_paths_are_relative_to_the_file() {
     let text = "node = \"a/core/1\"\nworld = \"../w.toml\"\n[store]\ncontact_points = [\"c\"]\nuser = \"u\"\npassword_file = \"p\"\n\
                 [store.datacenters]\neu-west = \"dc1\"\n[admin]\ntoken_file = \"/run/token\"\n";
     let config = core(text).unwrap();
@@ -105,7 +105,7 @@ fn every_error_names_the_file_and_line_and_has_a_hint() {
 }
 
 #[test]
-fn an_edge_needs_only_its_name_and_time_to_close() {
+fn an_edge_requires_only_its_identity_and_enough_time_to_drain() {
     let config = edge("node = \"eu-west/edge/1\"").unwrap();
     assert_eq!((config.edge.bind.port(), config.auth.dev_tokens), (8080, false));
     assert_eq!(config.auth.keys, config.common.file.with_file_name("keys"));
@@ -114,14 +114,14 @@ fn an_edge_needs_only_its_name_and_time_to_close() {
     assert!(error.contains("use a value below [shutdown] drain_seconds = 10"), "{error}");
 }
 
-/// Lines such as `#bind = "…"` count, prose does not.
+/// Uncomments keys such as `#bind = "…"` and removes the descriptive comments.
 fn uncommented(example: &str) -> String {
     let lines = example.lines().filter(|line| !line.starts_with("# "));
     lines.map(|line| line.strip_prefix('#').unwrap_or(line).to_owned() + "\n").collect()
 }
 
 #[test]
-fn the_examples_are_configs_as_they_are_and_with_everything_in_them_switched_on() {
+fn the_examples_are_valid_as_printed_and_with_all_keys_uncommented() {
     for text in [core_example(), uncommented(&core_example())] {
         core(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
     }

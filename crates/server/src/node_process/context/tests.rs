@@ -7,7 +7,7 @@ use mesh::MeshCa;
 use super::super::config::CoreConfig;
 use super::*;
 
-/// A core's folder in which everything is right.
+/// A directory with a valid configuration for a core.
 struct Folder {
     dir: tempfile::TempDir,
     ca: MeshCa,
@@ -54,7 +54,7 @@ impl Folder {
 }
 
 #[test]
-fn a_node_is_found_in_its_world_with_its_address_and_its_proof() {
+fn the_context_has_the_identity_and_address_of_the_node() {
     let folder = Folder::new();
     let context = folder.context(NodeRole::Core).unwrap();
     assert_eq!(
@@ -68,14 +68,14 @@ fn a_node_is_found_in_its_world_with_its_address_and_its_proof() {
 }
 
 #[test]
-fn each_thing_that_keeps_a_node_from_starting_is_told_with_its_cure() {
+fn every_startup_error_has_a_hint() {
     let folder = Folder::new();
     let edge = folder.context(NodeRole::Edge).err().expect("a refusal");
     assert!(edge.contains("is a core: start it with `hearth core --config"), "{edge}");
 
     folder.write("nodes.toml", "");
     assert!(
-        folder.why().contains("does not say where eu-west/core/1 is: add [[node]]"),
+        folder.why().contains("has no address for eu-west/core/1: add [[node]]"),
         "{}",
         folder.why()
     );
@@ -85,7 +85,7 @@ fn each_thing_that_keeps_a_node_from_starting_is_told_with_its_cure() {
     let folder = Folder::new();
     folder.issue("r1/core/2");
     assert!(
-        folder.why().contains("is that of eu-west/core/2, not of eu-west/core/1: issue one"),
+        folder.why().contains("belongs to eu-west/core/2, not to eu-west/core/1: issue one"),
         "{}",
         folder.why()
     );
@@ -114,7 +114,7 @@ fn each_thing_that_keeps_a_node_from_starting_is_told_with_its_cure() {
 }
 
 #[test]
-fn a_secret_is_long_enough_and_nobody_elses() {
+fn a_secret_must_be_long_enough_and_private() {
     let folder = Folder::new();
     let path = folder.write("token", "0123456789abcdef\n");
     assert_eq!(secret(&path).unwrap(), "0123456789abcdef");

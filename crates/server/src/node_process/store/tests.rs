@@ -15,7 +15,7 @@ fn config(datacenters: &str) -> CoreConfig {
 }
 
 #[test]
-fn the_options_of_the_store_speak_of_regions_by_number() {
+fn store_options_identify_regions_by_id() {
     let world = World::shipped("one-region").unwrap();
     let options = options(&config("{ eu-west = \"dc9\" }"), &world, RegionId(1)).unwrap();
     assert_eq!(options.datacenters, [(RegionId(1), "dc9".to_owned())]);
@@ -23,22 +23,23 @@ fn the_options_of_the_store_speak_of_regions_by_number() {
 }
 
 #[test]
-fn a_region_without_a_datacenter_and_a_datacenter_without_a_region_are_told() {
+fn missing_datacenters_and_unknown_regions_are_reported() {
     let world = World::default_world();
     let why = |text: &str| options(&config(text), &world, RegionId(1)).unwrap_err().to_string();
     let first = &world.regions[0].name;
     let lacking = why(&format!("{{ {first} = \"dc1\" }}"));
     assert!(
-        lacking.contains("core.toml: [store] datacenters lacks region") && lacking.contains("add "),
+        lacking.contains("core.toml: [store] datacenters is missing region")
+            && lacking.contains("add "),
         "{lacking}"
     );
     assert!(why("{ atlantis = \"dc1\" }").contains("no region \"atlantis\""));
 }
 
 #[test]
-fn what_fails_is_a_reason_until_it_answers_again() {
+fn a_store_failure_is_reported_until_it_recovers() {
     let health = Health::default();
-    assert_eq!(health.troubles(), ["store: not asked yet"]);
+    assert_eq!(health.troubles(), ["store: not connected yet"]);
     health.set("connecting", Err("nobody".into()));
     assert_eq!(health.troubles(), ["store: connecting: nobody"]);
     health.opened();
@@ -51,8 +52,8 @@ fn what_fails_is_a_reason_until_it_answers_again() {
 }
 
 #[test]
-fn what_a_new_cluster_lacks_is_one_cure_and_other_wrongs_have_theirs() {
-    let wrong = |what: &str, cure: &str| Wrong { what: what.into(), cure: cure.into() };
+fn missing_tables_are_summarized_and_other_issues_are_listed() {
+    let wrong = |what: &str, hint: &str| SchemaIssue { what: what.into(), hint: hint.into() };
     let all = [
         wrong("table a", "apply the schema"),
         wrong("table b", "apply the schema"),
@@ -61,6 +62,7 @@ fn what_a_new_cluster_lacks_is_one_cure_and_other_wrongs_have_theirs() {
     let told = list(&all, "core.toml");
     assert_eq!(
         told,
-        "2 keyspaces or tables are not there: hearth admin schema apply --config core.toml; also server c: set d"
+        "2 keyspaces or tables are missing: run hearth admin schema apply --config \
+         core.toml; also server c: set d"
     );
 }

@@ -4,7 +4,7 @@ use http::Method;
 
 use super::*;
 
-/// Two edges that know each other; the second has these lines in `[mesh]`.
+/// Starts two edges that are peers. `of_second` is added to the `[mesh]` section of the second.
 async fn pair(folder: &Folder, of_second: &str) -> [Process; 2] {
     let sockets = [(); 2].map(|()| OsNet.udp("127.0.0.1:0".parse().unwrap()).unwrap());
     let addresses = sockets.map(|socket| socket.local_addr().unwrap().to_string());
@@ -45,7 +45,7 @@ async fn shows_second(admin: &Admin, state: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_node_shows_its_peers_marks_the_silent_and_takes_orders_only_for_itself() {
+async fn a_console_shows_peers_marks_silent_ones_and_drains_only_its_own_node() {
     use admin::{AdminCommand, CommandHandler as _, Target};
 
     let folder = Folder::new();
@@ -54,7 +54,7 @@ async fn a_node_shows_its_peers_marks_the_silent_and_takes_orders_only_for_itsel
     let mesh = shows_second(&admin, "serving").await;
     assert!(has(&mesh["nodes"], "eu-west/core/1", "state", "silent"), "{mesh}");
     assert_eq!(mesh["shards"][0]["stage"], "unowned");
-    assert_eq!(mesh["can"], serde_json::json!([]), "it has no secret");
+    assert_eq!(mesh["can"], serde_json::json!([]), "no admin token is configured");
 
     let drain = AdminCommand::Drain(Target::Node(second.shared.context.node.clone()));
     assert!(first.execute(&drain).await.unwrap_err().contains("drains only itself"));
@@ -68,7 +68,7 @@ async fn a_node_shows_its_peers_marks_the_silent_and_takes_orders_only_for_itsel
 }
 
 #[tokio::test]
-async fn a_node_of_an_older_program_is_not_taken_for_dead() {
+async fn a_node_without_report_support_is_not_shown_as_silent() {
     let folder = Folder::new();
     let [first, _second] = pair(&folder, "withhold_features = [\"reports\"]").await;
     shows_second(&first.admin().await.unwrap(), "older").await;

@@ -1,5 +1,5 @@
-//! Resolves a name once, checks every address, and connects to one of these. A second lookup could
-//! give another address (DNS rebinding).
+//! Resolves a host name once, checks every address, and connects to one of the checked addresses. A
+//! second lookup could return a different address (DNS rebinding).
 
 use std::error::Error;
 use std::io;
@@ -22,18 +22,19 @@ use wire::command::Refusal;
 
 use super::rules;
 
-/// For the lookup, and for each address.
+/// Timeout for the DNS lookup and for each connection attempt.
 const STEP_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Clone)]
 pub(super) struct Connector {
     pub(super) net: Arc<dyn Net>,
-    /// The private networks that it may reach; none: all.
+    /// The private networks that the connector may reach. `None` allows all addresses.
     pub(super) allow: Option<Arc<[IpNet]>>,
 }
 
 impl Connector {
-    /// Empty when the name does not resolve.
+    /// Resolves the URL's host and checks its addresses. The list is empty if the name does not
+    /// resolve.
     pub(super) async fn resolve(&self, url: &Uri) -> Result<Vec<SocketAddr>, Refusal> {
         let (host, port) = rules::target(url)?;
         let found = timeout(STEP_TIMEOUT, self.net.lookup(host, port)).await;
@@ -44,12 +45,15 @@ impl Connector {
                 && addresses.iter().all(|address| rules::permits(allow, address.ip(), has_tls))
         });
         is_permitted.then_some(addresses).ok_or_else(|| {
-            Refusal::new(ErrorCode::BadRequest, "the URL must be https, to a public address")
+            Refusal::new(
+                ErrorCode::BadRequest,
+                "the URL must use https and resolve to a public address",
+            )
         })
     }
 
     async fn connect(self, url: Uri) -> Result<Socket, Box<dyn Error + Send + Sync>> {
-        let mut failure = io::Error::other("the host's name does not resolve");
+        let mut failure = io::Error::other("the host name does not resolve");
         for address in self.resolve(&url).await? {
             match timeout(STEP_TIMEOUT, self.net.connect(address)).await {
                 Ok(Ok(stream)) => return Ok(Socket(TokioIo::new(stream))),

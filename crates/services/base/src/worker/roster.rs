@@ -1,4 +1,5 @@
-//! Which worker runs one consumer on which shard of a zone. Pure; it rests in the zone's table.
+//! The assignment of a zone's shards to workers, for one consumer. Performs no I/O. The roster is
+//! stored in the zone's table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,27 +9,29 @@ use wire::{NodeId, RegionId, ShardId};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Roster {
-    /// Those that run the consumer and take shards.
+    /// The workers that run the consumer and accept shards.
     pub(super) workers: BTreeSet<NodeId>,
-    /// By the name of the shard.
+    /// Leases by shard name.
     leases: BTreeMap<String, Lease>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Lease {
     holder: NodeId,
-    /// Rises with each new holder, so a worker sees that a shard was away between two reads.
+    /// Incremented for each new holder, so that a worker can detect that it lost the shard between
+    /// two reads.
     epoch: u64,
 }
 
 impl Roster {
-    /// The epoch of a shard's lease, if this worker holds it.
+    /// Returns the epoch of a shard's lease if `worker` holds it.
     pub(super) fn held_by(&self, worker: &NodeId, shard: ShardId) -> Option<u64> {
         let lease = self.leases.get(&shard.to_string())?;
         (lease.holder == *worker && self.workers.contains(worker)).then_some(lease.epoch)
     }
 
-    /// Gives each shard to the region with workers that is nearest to its home.
+    /// Assigns each shard to the region nearest to its home region, among the regions that have
+    /// workers.
     pub(super) fn assign(&mut self, world: &World, shards: &[ShardId]) {
         let mut regions: Vec<_> = self.workers.iter().map(|worker| worker.region).collect();
         regions.dedup();
@@ -40,7 +43,8 @@ impl Roster {
         }
     }
 
-    /// Each worker keeps its shards up to an even share. The rest go to those with the fewest.
+    /// Distributes `shards` among a region's workers. Each worker keeps its shards up to an even
+    /// share, and the rest go to the workers with the fewest.
     fn share(&mut self, region: RegionId, mut shards: Vec<ShardId>) {
         let workers = self.workers.iter().filter(|worker| worker.region == region);
         let mut counts: BTreeMap<_, _> = workers.map(|worker| (worker, 0)).collect();
@@ -69,7 +73,7 @@ mod tests {
 
     use super::*;
 
-    /// The shards of each worker, with their epochs.
+    /// Runs the assignment and returns each worker's shards with their epochs.
     fn assigned<const N: usize>(
         roster: &mut Roster,
         workers: [&str; N],
@@ -100,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_goes_to_a_worker_of_its_home() {
+    fn a_shard_is_assigned_to_a_worker_in_its_home_region() {
         let roster = &mut Roster::default();
         assigned(roster, ["r1/worker/1"]);
         let held = assigned(roster, ["r1/worker/1", "r2/worker/1", "r3/worker/1"]);

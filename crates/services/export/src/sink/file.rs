@@ -1,4 +1,5 @@
-//! A file with a record a line. It is opened for each write, so it may be renamed at any time.
+//! A sink that appends one record per line to a file. The file is reopened for each write, so it
+//! may be renamed at any time.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -26,13 +27,14 @@ fn append(path: &Path, lines: &str) -> io::Result<()> {
     let mut file =
         OpenOptions::new().create(true).read(true).append(true).mode(0o600).open(path)?;
     file.lock()?;
-    // A crash may have left half a line. Its cursor has not moved, so it comes again.
+    // A crash may have left a partial line. Its cursor did not advance, so the record is written
+    // again.
     let whole = whole_lines_bytes(&file)?;
     file.set_len(whole)?;
     if whole == 0
         && let Some(folder) = fs::canonicalize(path)?.parent()
     {
-        // The name of a new file must be on disk before the cursors are.
+        // The directory entry of a new file must be durable before the cursors are.
         fs::File::open(folder)?.sync_all()?;
     }
     file.write_all(lines.as_bytes())?;

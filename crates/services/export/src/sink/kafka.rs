@@ -1,5 +1,5 @@
-//! A Kafka topic. The conversation is the key and chooses the partition. A partition has one
-//! request under way, which all replicas in sync confirm.
+//! A sink for a Kafka topic. The conversation id is the record key and selects the partition. Each
+//! partition has one request in flight, which all in-sync replicas must acknowledge.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use rskafka::chrono::DateTime;
 use rskafka::client::partition::{Compression, PartitionClient, UnknownTopicHandling};
 use rskafka::client::{ClientBuilder, Credentials, SaslConfig};
 
-use super::{Access, Mechanism, Sink, SinkError, failed, in_time};
+use super::{Access, Mechanism, Sink, SinkError, failed, with_timeout};
 use crate::record::Record;
 
-/// Half of what a broker takes by default (`message.max.bytes`); the rest is for keys and headers.
+/// Half of a broker's default `message.max.bytes`. The other half leaves room for keys and headers.
 const REQUEST_BYTES_MAX: usize = 512 * 1024;
-/// The client gives up after this, and then says why.
+/// Time after which the client stops retrying and returns the underlying error.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Kafka {
@@ -25,7 +25,7 @@ pub(super) struct Kafka {
     topic: String,
     access: Access,
     mechanism: Mechanism,
-    /// None while it is not connected; never empty.
+    /// One client per partition, or `None` while disconnected. Never empty.
     partitions: Option<Vec<PartitionClient>>,
 }
 
@@ -54,14 +54,14 @@ impl Kafka {
                 Mechanism::ScramSha512 => SaslConfig::ScramSha512(credentials),
             });
         }
-        let client = in_time(Box::pin(builder.build())).await?;
-        let mut topics = in_time(Box::pin(client.list_topics())).await?.into_iter();
+        let client = with_timeout(Box::pin(builder.build())).await?;
+        let mut topics = with_timeout(Box::pin(client.list_topics())).await?.into_iter();
         let topic =
             topics
                 .find(|topic| topic.name == self.topic && !topic.partitions.is_empty())
                 .ok_or_else(|| failed(format!("Kafka has no topic {}: create it", self.topic)))?;
         let open = |n| client.partition_client(self.topic.clone(), n, UnknownTopicHandling::Error);
-        in_time(try_join_all(topic.partitions.into_iter().map(open))).await
+        with_timeout(try_join_all(topic.partitions.into_iter().map(open))).await
     }
 }
 
@@ -74,7 +74,8 @@ impl Sink for Kafka {
         };
         let mut shares = vec![Vec::new(); partitions.len()];
         for record in records {
-            // The end of an id is random or a hash.
+            // The last bytes of a conversation id are random or a hash, so they are evenly
+            // distributed.
             let n = u128::from_be_bytes(record.conversation.unique) % partitions.len() as u128;
             shares[n as usize].push(record);
         }
@@ -85,7 +86,8 @@ impl Sink for Kafka {
 }
 
 async fn produce(partition: &PartitionClient, records: Vec<&Record>) -> Result<(), SinkError> {
-    // Not the time of the change: by that, the broker's retention would drop old history at once.
+    // Use the current time. With the time of the change, the broker's retention policy would delete
+    // old history immediately.
     let timestamp = DateTime::UNIX_EPOCH + tasks::clock::unix_time();
     let mut records = records.into_iter().peekable();
     while records.peek().is_some() {
@@ -101,7 +103,7 @@ async fn produce(partition: &PartitionClient, records: Vec<&Record>) -> Result<(
                 timestamp,
             });
         }
-        in_time(Box::pin(partition.produce(request, Compression::NoCompression))).await?;
+        with_timeout(Box::pin(partition.produce(request, Compression::NoCompression))).await?;
     }
     Ok(())
 }

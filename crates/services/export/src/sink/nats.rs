@@ -1,5 +1,5 @@
-//! A NATS JetStream stream, with a subject a conversation. The server drops a record whose id it
-//! has seen within the stream's duplicate window.
+//! A sink for a NATS JetStream stream, with one subject per conversation. The server discards a
+//! record whose id it has already seen within the stream's duplicate window.
 
 use std::collections::HashMap;
 
@@ -9,17 +9,17 @@ use async_nats::{ConnectOptions, HeaderMap};
 use async_trait::async_trait;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 
-use super::{Access, Sink, SinkError, failed, in_time};
+use super::{Access, Sink, SinkError, failed, with_timeout};
 use crate::record::Record;
 
-/// Conversations with a record under way. Full: the others wait.
-const CONVERSATIONS_AT_ONCE: usize = 256;
+/// Maximum number of conversations with a record in flight. Further conversations wait.
+const CONCURRENT_CONVERSATIONS_MAX: usize = 256;
 
 pub(super) struct Nats {
     servers: Vec<String>,
     prefix: String,
     access: Access,
-    /// None while it is not connected.
+    /// `None` while disconnected.
     context: Option<Context>,
 }
 
@@ -29,7 +29,8 @@ impl Nats {
     }
 
     async fn connect(&self) -> Result<Context, SinkError> {
-        // Only the servers that were named have passed the zone's egress rule.
+        // Ignore discovered servers: only the configured ones were checked against the zone's
+        // egress rule.
         let mut options =
             ConnectOptions::new().name("hearth").ignore_discovered_servers().max_reconnects(1);
         if let Some(tls) = &self.access.tls {
@@ -38,17 +39,18 @@ impl Nats {
         if let Some((user, password)) = self.access.login.clone() {
             options = options.user_and_password(user, password);
         }
-        Ok(jetstream::new(in_time(Box::pin(options.connect(self.servers.clone()))).await?))
+        Ok(jetstream::new(with_timeout(Box::pin(options.connect(self.servers.clone()))).await?))
     }
 
-    /// One after the other: the server may refuse a record and store the next one.
+    /// Publishes the records sequentially, because the server may reject one record and still store
+    /// the next.
     async fn publish(&self, context: &Context, records: Vec<&Record>) -> Result<(), SinkError> {
         for Record { id, tenant, conversation, json } in records {
             let subject = format!("{}.{tenant}.{conversation}", self.prefix);
             let mut headers = HeaderMap::new();
             headers.insert(NATS_MESSAGE_ID, id.as_str());
             let sent = context.publish_with_headers(subject, headers, json.clone().into());
-            in_time(sent).await?.await.map_err(failed)?;
+            with_timeout(sent).await?.await.map_err(failed)?;
         }
         Ok(())
     }
@@ -66,7 +68,10 @@ impl Sink for Nats {
             shares.entry(record.conversation).or_default().push(record);
         }
         let all: Vec<_> = shares.into_values().map(|share| self.publish(&context, share)).collect();
-        stream::iter(all).buffer_unordered(CONVERSATIONS_AT_ONCE).try_collect::<()>().await?;
+        stream::iter(all)
+            .buffer_unordered(CONCURRENT_CONVERSATIONS_MAX)
+            .try_collect::<()>()
+            .await?;
         self.context = Some(context);
         Ok(())
     }

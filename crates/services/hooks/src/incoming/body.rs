@@ -1,4 +1,5 @@
-//! What a POST to a hook says. The content decides how it is read: `curl -d` calls JSON a form.
+//! Parses the body of a POST to a hook. The format is detected from the content, because `curl -d`
+//! labels JSON as form data.
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -15,7 +16,7 @@ pub(super) struct Post {
     pub(super) text: String,
     pub(super) client_msg_id: Option<ClientMsgId>,
     pub(super) username: Option<Name>,
-    /// It has the shape of Slack or Discord.
+    /// Whether the body is in Slack's or Discord's format.
     pub(super) is_foreign: bool,
 }
 
@@ -49,7 +50,7 @@ impl Post {
             serde_json::from_value(value).map_err(unreadable)?
         };
         if text.is_empty() {
-            return Err(bad_request("neither body, text, blocks nor attachments hold any text"));
+            return Err(bad_request("no text found in body, text, blocks or attachments"));
         }
         Ok(Self {
             text,
@@ -60,7 +61,8 @@ impl Post {
     }
 }
 
-/// A key that is no valid `client_msg_id` counts by its hash. An empty one is no key.
+/// Converts an idempotency key to a `client_msg_id`. A key that is not a valid id is replaced by
+/// its hash. An empty key is ignored.
 fn id_of_key(key: &str) -> Option<ClientMsgId> {
     let id = ClientMsgId::new(key).or_else(|_| ClientMsgId::new(names::hash(key)));
     id.ok().filter(|_| !key.is_empty())
@@ -71,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_that_looks_like_a_form_is_json() {
+    fn json_that_resembles_form_data_is_parsed_as_json() {
         let text = |body: &str| Post::parse(body.as_bytes(), None).unwrap().text;
         assert_eq!(text(r#"{"text":"a&payload=b"}"#), "a&payload=b");
         assert_eq!(text("x=1&payload=%7B%22text%22%3A%22a+b%22%7D"), "a b");

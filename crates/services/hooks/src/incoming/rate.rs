@@ -1,4 +1,5 @@
-//! How often a hook may post: a fixed window of one minute, which its first post opens.
+//! The rate limit for incoming hooks: a fixed one-minute window that starts with the hook's first
+//! post.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -9,12 +10,12 @@ use wire::ErrorCode;
 use wire::command::Refusal;
 
 const WINDOW: Duration = Duration::from_secs(60);
-/// Hooks counted at once. When full, the one that has been silent longest is forgotten.
-const HOOKS_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("it is not zero");
+/// Maximum number of tracked hooks. The least recently used one is evicted first.
+const HOOKS_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("the value is non-zero");
 
 pub(super) struct Rates {
     posts_max: u32,
-    /// When each hook's window ends, and its posts so far.
+    /// For each hook, the end of its window and the number of posts in it.
     windows: LruCache<String, (Instant, u32)>,
 }
 
@@ -23,13 +24,14 @@ impl Rates {
         Self { posts_max, windows: LruCache::new(HOOKS_MAX) }
     }
 
-    /// Refuses a hook that has used up its window. Counts nothing.
+    /// Returns `rate_limited` if the hook has reached its limit in the current window. Does not
+    /// count a post.
     pub(super) fn check(&self, hook: &str, now: Instant) -> Result<(), Refusal> {
         let (end, posts) = self.window(hook, now);
         if posts < self.posts_max {
             return Ok(());
         }
-        let message = format!("a hook posts at most {} times a minute", self.posts_max);
+        let message = format!("a hook may post at most {} times per minute", self.posts_max);
         let retry_after_ms = u64::try_from((end - now).as_millis().max(1)).ok();
         Err(Refusal { retry_after_ms, ..Refusal::new(ErrorCode::RateLimited, message) })
     }
@@ -51,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hook_over_its_rate_waits_for_the_next_minute_and_alone() {
+    fn a_rate_limited_hook_waits_for_the_next_window_without_affecting_others() {
         let (mut rates, start) = (Rates::new(100), Instant::now());
         assert_eq!((0..150).filter(|_| rates.take("a", start).is_ok()).count(), 100);
         let refused = rates.take("a", start + Duration::from_secs(45)).unwrap_err();

@@ -1,13 +1,14 @@
-//! The text of a body that was written for Slack or Discord, as Markdown.
+//! Extracts the text of a Slack or Discord webhook body as Markdown.
 //!
-//! Colours, icons, buttons and `channel` are skipped: a hook posts text to its one conversation.
+//! Colours, icons, buttons and `channel` are ignored, because a hook only posts text to its own
+//! conversation.
 
 use serde_json::Value;
 
-/// One line for each part that holds text.
+/// Returns the message's text, with one line for each part that contains text.
 pub(super) fn text(message: &Value) -> String {
     let mut lines = Vec::from_iter(markup(&message["text"]));
-    // Beside blocks, `text` is often a copy for notifications.
+    // When blocks are present, `text` often duplicates them for notifications.
     let blocks: Vec<String> = blocks(message).filter(|line| !lines.contains(line)).collect();
     lines.extend(blocks);
     lines.extend(list(&message["attachments"]).flat_map(attachment));
@@ -16,7 +17,7 @@ pub(super) fn text(message: &Value) -> String {
     lines.join("\n")
 }
 
-/// The texts of `header`, `section`, `context` and `markdown` blocks.
+/// Returns the texts of the `header`, `section`, `context` and `markdown` blocks.
 fn blocks(parent: &Value) -> impl Iterator<Item = String> {
     let texts = list(&parent["blocks"]).flat_map(|block| {
         let context = list(&block["elements"]).filter(|_| block["type"] == "context");
@@ -59,7 +60,7 @@ fn plain(value: &Value) -> Option<String> {
     value.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
 }
 
-/// Rewrites Slack's `<url|label>` and its three entities.
+/// Converts Slack's `<url|label>` links to Markdown and decodes its three HTML entities.
 fn markup(value: &Value) -> Option<String> {
     let text = plain(value)?;
     let mut parts = text.split('<');
@@ -85,34 +86,34 @@ mod tests {
 
     #[test]
     fn links_and_entities_become_markdown() {
-        let said = json!({"text": "1 < 2 &amp;lt; <https://a.example|a>, <https://b.example> <b>"});
-        assert_eq!(text(&said), "1 < 2 &lt; [a](https://a.example), https://b.example <b>");
+        let body = json!({"text": "1 < 2 &amp;lt; <https://a.example|a>, <https://b.example> <b>"});
+        assert_eq!(text(&body), "1 < 2 &lt; [a](https://a.example), https://b.example <b>");
     }
 
     #[test]
     fn blocks_keep_their_text_and_lose_their_buttons() {
-        let said = json!({"text": "Deploy", "blocks": [
+        let body = json!({"text": "Deploy", "blocks": [
             {"type": "header", "text": {"text": "Deploy"}},
             {"type": "section", "text": {"text": "done"}, "fields": [{"text": "eu"}]},
             {"type": "actions", "elements": [{"type": "button", "text": "Undo"}]},
             {"type": "context", "elements": [{"type": "image"}, {"text": "by ann"}]},
             7,
         ]});
-        assert_eq!(text(&said), "Deploy\ndone\neu\nby ann");
+        assert_eq!(text(&body), "Deploy\ndone\neu\nby ann");
     }
 
     #[test]
     fn an_attachment_shows_its_fallback_only_when_it_has_no_text() {
-        let said = json!({"attachments": [
+        let body = json!({"attachments": [
             {"fallback": "no", "title": "Disk", "title_link": "https://a.example",
              "fields": [{"title": "used", "value": "97%"}]},
             {"fallback": "a graph", "color": "danger"},
         ]});
-        assert_eq!(text(&said), "[Disk](https://a.example)\nused: 97%\na graph");
+        assert_eq!(text(&body), "[Disk](https://a.example)\nused: 97%\na graph");
     }
 
     #[test]
-    fn discord_has_content_and_embeds() {
+    fn discord_content_and_embeds_are_converted() {
         let embed =
             json!({"title": "b", "description": "c", "fields": [{"name": "d", "value": "e"}]});
         assert_eq!(text(&json!({"content": "a", "embeds": [embed]})), "a\nb\nc\nd: e");

@@ -1,4 +1,5 @@
-//! `/v1/subscriptions`. A user manages their own; a tenant admin manages all.
+//! `/v1/subscriptions`. Users manage their own subscriptions, and a tenant admin manages all of
+//! them.
 
 use std::collections::BTreeSet;
 
@@ -88,13 +89,13 @@ impl Outgoing {
         let Request { url, events, conversation_id } = call.json().await?;
         let actor = call.actor()?;
         if events.is_empty() {
-            return Err(bad_request("events: empty"));
+            return Err(bad_request("events: must not be empty"));
         }
-        let conversation = conversation_id.map(|id| self.site.conversation(&actor.tenant, &id));
+        let conversation = conversation_id.map(|id| self.context.conversation(&actor.tenant, &id));
         let conversation = conversation.transpose()?;
         if let Some(conversation) = conversation {
             let view = Query::View { members_after: None };
-            self.site.query(conversation, Some(actor.clone()), view).await?;
+            self.context.query(conversation, Some(actor.clone()), view).await?;
         } else {
             call.require(ADMIN)?;
         }
@@ -112,19 +113,20 @@ impl Outgoing {
         let add = |own: &mut Vec<Subscription>| {
             own.retain(|other| other.id != subscription.id);
             if own.len() >= SUBSCRIPTIONS_PER_USER {
-                return Err(over_quota(SUBSCRIPTIONS_PER_USER, "subscriptions of a user"));
+                return Err(over_quota(SUBSCRIPTIONS_PER_USER, "subscriptions per user"));
             }
             own.push(subscription.clone());
             Ok(())
         };
         self.subscriptions.update(&actor.tenant, &actor.user, add).await?;
-        // A deleted bot passes edges for a moment longer. It must leave no subscription behind.
-        if let Err(refusal) = bots::check(&self.site, &actor).await {
+        // Edges accept a deleted bot's token for a short time. The bot must not leave a
+        // subscription behind.
+        if let Err(refusal) = bots::check(&self.context, &actor).await {
             self.remove(&actor.tenant, &[subscription]).await?;
             return Err(refusal);
         }
         let detail = json!({"subscription_id": subscription.id, "conversation_id": conversation});
-        audit(&self.site, &actor, "subscription.create", detail).await;
+        audit(&self.context, &actor, "subscription.create", detail).await;
         let secret = Some(subscription.secret.reveal());
         Ok(Reply::json(201, &SubscriptionView { secret, ..view(subscription) }))
     }
@@ -141,7 +143,7 @@ impl Outgoing {
         let (tenant, subscription) = self.named(call).await?;
         let detail = json!({"subscription_id": subscription.id});
         self.remove(&tenant, &[subscription]).await?;
-        audit(&self.site, &actor, "subscription.delete", detail).await;
+        audit(&self.context, &actor, "subscription.delete", detail).await;
         Ok(Reply::empty())
     }
 
@@ -154,7 +156,8 @@ impl Outgoing {
         self.remove(tenant, &self.subscriptions.of_user(tenant, user).await?).await
     }
 
-    /// `POST /v1/subscriptions/{id}/test`: one attempt, beside the order of events.
+    /// `POST /v1/subscriptions/{id}/test`: makes one delivery attempt, unordered relative to real
+    /// events.
     pub(crate) async fn test(&self, call: Call) -> Result<Reply, Refusal> {
         let (tenant, to) = self.named(call).await?;
         let id = format!("evt_{}", names::random::<16>());
@@ -171,21 +174,22 @@ impl Outgoing {
     /// `GET /v1/subscriptions/{id}/dead-letters`
     pub(crate) async fn dead_letters(&self, call: Call) -> Result<Reply, Refusal> {
         let (tenant, subscription) = self.named(call).await?;
-        let dead_letters = DeadLetters::of(&self.site, &tenant, &subscription).list().await?;
+        let dead_letters = DeadLetters::of(&self.context, &tenant, &subscription).list().await?;
         Ok(Reply::json(200, &DeadLetterList { dead_letters }))
     }
 
-    /// This only tells the user early. Egress checks the address of every connection.
+    /// Validates the URL to give the user an early error. The egress client still checks the
+    /// address of every connection.
     async fn check_url(&self, tenant: &TenantId, url: &str) -> Result<(), Refusal> {
         if url.len() > URL_BYTES {
-            let message = format!("url: more than {URL_BYTES} bytes");
+            let message = format!("url: longer than {URL_BYTES} bytes");
             return Err(Refusal::new(ErrorCode::TooLarge, message));
         }
-        let url = url.parse().map_err(|_| bad_request("url: not a URL"))?;
-        self.site.egress.check(self.zone(tenant)?, Chosen::ByUser, &url).await
+        let url = url.parse().map_err(|_| bad_request("url: not a valid URL"))?;
+        self.context.egress.check(self.zone(tenant)?, Chosen::ByUser, &url).await
     }
 
-    /// All of them have the same owner.
+    /// Removes the subscriptions, which must all have the same owner, and their dead letters.
     async fn remove(&self, tenant: &TenantId, removed: &[Subscription]) -> Result<(), Refusal> {
         let Some(first) = removed.first() else { return Ok(()) };
         let remove = |own: &mut Vec<Subscription>| {
@@ -194,7 +198,7 @@ impl Outgoing {
         };
         self.subscriptions.update(tenant, &first.owner, remove).await?;
         for subscription in removed {
-            DeadLetters::of(&self.site, tenant, subscription).clear().await?;
+            DeadLetters::of(&self.context, tenant, subscription).clear().await?;
         }
         Ok(())
     }

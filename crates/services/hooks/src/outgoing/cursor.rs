@@ -1,9 +1,11 @@
-//! The durable place of a running delivery. While it is stored, the shard's next owner resumes there.
+//! The durable position of a running delivery. If one is stored, the shard's next owner resumes the
+//! delivery from it.
 //!
-//! Cursors come and go, and a table never frees a key. So they share 4,096 keys by hash.
+//! Cursors are short-lived and a table never frees a key, so cursors are hashed into 4,096 shared
+//! keys.
 
 use serde::{Deserialize, Serialize};
-use service::{Site, Table};
+use service::{ServiceContext, Table};
 use wire::command::Refusal;
 use wire::{ConversationId, ShardId, TenantId};
 
@@ -13,27 +15,32 @@ use crate::names;
 pub(super) struct Cursor {
     pub(super) subscription: String,
     pub(super) conversation: ConversationId,
-    /// Its dispatcher runs the delivery. After a move, two shards may each have a cursor.
+    /// The shard whose dispatcher runs the delivery. After a move, two shards may each have a
+    /// cursor.
     pub(super) shard: ShardId,
-    /// Drawn by each delivery. One that was replaced can no longer move or remove the cursor.
+    /// A random id chosen by each delivery. A delivery that has been replaced can no longer advance
+    /// or remove the cursor.
     pub(super) holder: u32,
-    /// All changes up to this one are done.
+    /// All changes up to and including this version have been processed.
     pub(super) ver: u64,
 }
 
-/// A change of the cursors under one key.
+/// An update to the list of cursors stored under one key.
 pub(super) type Write = fn(&Cursor, &mut Vec<Cursor>);
 
 impl Cursor {
-    pub(super) async fn all(site: &Site, tenant: &TenantId) -> Result<Vec<Self>, Refusal> {
-        let entries = table(site, tenant).list::<Vec<Self>>("").await?;
+    pub(super) async fn all(
+        context: &ServiceContext,
+        tenant: &TenantId,
+    ) -> Result<Vec<Self>, Refusal> {
+        let entries = table(context, tenant).list::<Vec<Self>>("").await?;
         Ok(entries.into_iter().flat_map(|(_, cursors)| cursors).collect())
     }
 
-    /// Returns the `ver` that is stored for this shard afterwards.
+    /// Applies `write` and returns the `ver` that is then stored for this shard.
     pub(super) async fn store(
         &self,
-        site: &Site,
+        context: &ServiceContext,
         tenant: &TenantId,
         write: Write,
     ) -> Result<Option<u64>, Refusal> {
@@ -43,11 +50,12 @@ impl Cursor {
             write(self, &mut cursors);
             Ok((!cursors.is_empty()).then_some(cursors))
         };
-        let stored = table(site, tenant).update(&hash[..3], update).await?;
+        let stored = table(context, tenant).update(&hash[..3], update).await?;
         Ok(stored.iter().flatten().find(|other| self.replaces(other)).map(|own| own.ver))
     }
 
-    /// Takes over at the lowest cursor of any shard, so that no event overtakes an earlier one.
+    /// Claims the delivery, starting at the lowest cursor of any shard so that events stay in
+    /// order.
     pub(super) fn claim(&self, stored: &mut Vec<Self>) {
         let others = stored.iter().filter(|other| self.has_events_of(other));
         let ver = others.map(|other| other.ver).fold(self.ver, u64::min);
@@ -75,8 +83,8 @@ impl Cursor {
     }
 }
 
-fn table(site: &Site, tenant: &TenantId) -> Table {
-    site.table(tenant, "hooks/cursors")
+fn table(context: &ServiceContext, tenant: &TenantId) -> Table {
+    context.table(tenant, "hooks/cursors")
 }
 
 #[cfg(test)]

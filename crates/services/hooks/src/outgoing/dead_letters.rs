@@ -1,14 +1,14 @@
-//! Events that were given up. The list holds their places, never their content.
+//! Events whose delivery was abandoned. The list stores their positions, never their content.
 
 use serde::{Deserialize, Serialize};
-use service::{Site, Table};
+use service::{ServiceContext, Table};
 use wire::command::Refusal;
 use wire::{ConversationId, TenantId};
 
 use super::subscriptions::Subscription;
 use crate::names;
 
-/// Entries of one subscription. When full, the oldest goes.
+/// Maximum number of entries per subscription. The oldest entry is removed first.
 const ENTRIES_MAX: usize = 200;
 
 /// A range of undeliverable events in one conversation, with the result of the last attempt.
@@ -28,23 +28,27 @@ pub(super) struct DeadLetter {
     pub(super) error: String,
 }
 
-/// The list of one subscription, oldest first.
+/// The dead letters of one subscription, oldest first.
 pub(super) struct DeadLetters<'a> {
     table: Table,
     key: &'a str,
 }
 
 impl<'a> DeadLetters<'a> {
-    pub(super) fn of(site: &Site, tenant: &TenantId, subscription: &'a Subscription) -> Self {
+    pub(super) fn of(
+        context: &ServiceContext,
+        tenant: &TenantId,
+        subscription: &'a Subscription,
+    ) -> Self {
         let name = format!("hooks/dead/{}", names::hash(subscription.owner.as_str()));
-        Self { table: site.table(tenant, &name), key: &subscription.id }
+        Self { table: context.table(tenant, &name), key: &subscription.id }
     }
 
     pub(super) async fn list(&self) -> Result<Vec<DeadLetter>, Refusal> {
         Ok(self.table.get(self.key).await?.unwrap_or_default())
     }
 
-    /// It replaces an entry that begins at the same event.
+    /// Adds an entry, replacing any entry that starts at the same event.
     pub(super) async fn add(&self, letter: &DeadLetter) -> Result<(), Refusal> {
         let start = |letter: &DeadLetter| (letter.conversation_id, letter.from_ver);
         let add = |stored: Option<Vec<DeadLetter>>| {

@@ -1,12 +1,13 @@
-//! One task that posts the events of one conversation to one subscriber, one at a time.
+//! A task that posts the events of one conversation to one subscriber, one at a time.
 //!
-//! It reads the changes after its cursor in the subscriber's name, so the owner checks membership
-//! before each page. While it waits for a retry it holds no content.
+//! It reads the changes after its cursor on behalf of the subscriber, so the shard owner checks
+//! membership for each page. It holds no message content while waiting to retry.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tasks::Backoff;
 use tasks::clock::unix_ms;
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
@@ -20,24 +21,27 @@ use super::cursor::{Cursor, Write};
 use super::dead_letters::{DeadLetter, DeadLetters};
 use super::retry::{Attempt, Verdict};
 use super::subscriptions::{Receiver, State, Subscription};
-use super::{MESH_BACKOFF, Outgoing, event, until_answered};
+use super::{MESH_BACKOFF, Outgoing, event, retry_until_final};
 use crate::{suspended, unexpected_answer};
 
 const PAGE_CHANGES: u16 = 50;
-/// A delivery ends after so long without an event.
+/// A delivery ends after this long without an event.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A busy delivery stores its cursor this often. A crash repeats the events since then.
+/// Interval at which a busy delivery stores its cursor. After a crash, the events since the last
+/// checkpoint are delivered again.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 /// One delivery's share of the node's [`super::ORIGINALS_MAX`].
 const ORIGINALS_MAX: usize = 64;
 
-/// Resolves when the cursor is durable. Until then, only the shard's cursor protects the event.
+/// Resolves when the delivery's cursor is durable. Until then, only the shard's cursor prevents the
+/// loss of the event.
 pub(super) type Claimed = oneshot::Receiver<()>;
 
-/// The dispatcher's side of a delivery. Dropping it ends the task.
+/// The dispatcher's handle to a delivery. Dropping it aborts the task.
 pub(super) struct Handle {
     mailbox: Arc<Mailbox>,
-    /// The last change that it was woken for. None: it was resumed.
+    /// Version of the last change that woke the delivery. `None` if it was resumed from a stored
+    /// cursor.
     woken_ver: Option<u64>,
     task: AbortOnDropHandle<()>,
 }
@@ -63,13 +67,14 @@ impl Handle {
             dead_from_ver: None,
         };
         let (claim, claimed) = oneshot::channel();
-        let task = outgoing.site.tasks.spawn_until_stop("webhook", Box::pin(delivery.run(claim)));
+        let task =
+            outgoing.context.tasks.spawn_until_stop("webhook", Box::pin(delivery.run(claim)));
         let woken_ver = first.map(|change| change.ver);
         (Self { mailbox, woken_ver, task: AbortOnDropHandle::new(task) }, claimed)
     }
 
-    /// False: a new delivery must take the change. This one has ended, or its cursor may count
-    /// changes that were lost with a region.
+    /// Notifies the delivery of a change. Returns `false` if a new delivery must handle the change,
+    /// because this one has ended or its cursor may include changes that were lost with a region.
     pub(super) fn wake(&mut self, outgoing: &Outgoing, change: &Change) -> bool {
         let follows = self.woken_ver.replace(change.ver).is_some_and(|ver| ver < change.ver);
         follows && !self.has_ended() && self.mailbox.put(outgoing, change)
@@ -82,59 +87,61 @@ impl Handle {
 
 #[derive(Default)]
 struct Mailbox {
-    news: Mutex<News>,
+    state: Mutex<MailboxState>,
     woken: Notify,
 }
 
 #[derive(Default)]
-struct News {
-    /// A change came after the last read began.
+struct MailboxState {
+    /// Whether a change has arrived since the last read started.
     is_unread: bool,
     is_closed: bool,
     is_retrying: bool,
-    /// Changes as they were committed, by `ver`. History shows a message only as it is now.
+    /// Changes in their original form, by `ver`. History returns only the current state of a
+    /// message.
     originals: BTreeMap<u64, (Box<Change>, OwnedSemaphorePermit)>,
 }
 
 impl Mailbox {
-    fn news(&self) -> MutexGuard<'_, News> {
-        self.news.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, MailboxState> {
+        self.state.lock()
     }
 
-    /// False when it is closed.
+    /// Adds a change and wakes the delivery. Returns `false` if the mailbox is closed.
     fn put(&self, outgoing: &Outgoing, change: &Change) -> bool {
-        let mut news = self.news();
-        news.is_unread = true;
-        if !news.is_retrying
-            && news.originals.len() < ORIGINALS_MAX
+        let mut state = self.state();
+        state.is_unread = true;
+        if !state.is_retrying
+            && state.originals.len() < ORIGINALS_MAX
             && let Ok(permit) = outgoing.originals.clone().try_acquire_owned()
         {
-            news.originals.insert(change.ver, (Box::new(change.clone()), permit));
+            state.originals.insert(change.ver, (Box::new(change.clone()), permit));
         }
         self.woken.notify_one();
-        !news.is_closed
+        !state.is_closed
     }
 
     fn original(&self, read: &Change) -> Option<Box<Change>> {
-        let mut news = self.news();
-        news.originals.retain(|ver, _| *ver >= read.ver);
-        let (original, _) = news.originals.remove(&read.ver)?;
+        let mut state = self.state();
+        state.originals.retain(|ver, _| *ver >= read.ver);
+        let (original, _) = state.originals.remove(&read.ver)?;
         (original.epoch == read.epoch).then_some(original)
     }
 
     fn set_retrying(&self, is_retrying: bool) {
-        let mut news = self.news();
-        news.is_retrying = is_retrying;
+        let mut state = self.state();
+        state.is_retrying = is_retrying;
         if is_retrying {
-            news.originals.clear();
+            state.originals.clear();
         }
     }
 
-    /// The lock makes sure that a change either keeps it open or starts the next delivery.
+    /// Closes the mailbox unless it has an unread change. The lock ensures that every change either
+    /// keeps this delivery running or starts the next one.
     fn close_if_read(&self) -> bool {
-        let mut news = self.news();
-        news.is_closed = !news.is_unread;
-        news.is_closed
+        let mut state = self.state();
+        state.is_closed = !state.is_unread;
+        state.is_closed
     }
 }
 
@@ -143,14 +150,14 @@ struct Delivery {
     tenant: TenantId,
     mailbox: Arc<Mailbox>,
     cursor: Cursor,
-    /// The `ver` that was stored last, and when.
+    /// The last stored `ver` and the time at which it was stored.
     stored: (u64, Instant),
     backoff: Backoff,
-    /// All events from this one on were given up.
+    /// Version of the first event in the current run of dead letters.
     dead_from_ver: Option<u64>,
 }
 
-/// What follows a page.
+/// The next step after processing a page.
 enum Next {
     Read,
     Idle,
@@ -161,7 +168,7 @@ enum Next {
 impl Delivery {
     async fn run(mut self, claim: oneshot::Sender<()>) {
         let stored = self.store(Cursor::claim).await;
-        // Nobody waits for the claim of a resumed delivery.
+        // The receiver of a resumed delivery's claim has been dropped.
         let _ = claim.send(());
         let Cursor { conversation, ver, .. } = self.cursor;
         match stored {
@@ -170,16 +177,16 @@ impl Delivery {
                 self.stored.0 = self.cursor.ver;
                 self.deliver().await;
             }
-            // The tenant's table is full. Waiting for room would stall the other tenants.
+            // The tenant's table is full. Waiting for space would stall the other tenants.
             Err(refusal) => {
                 metrics::counter!("hearth_hooks_overflows_total").increment(1);
-                tracing::error!(%conversation, ver, %refusal, "webhook cursor not stored, trying its events only once");
+                tracing::error!(%conversation, ver, %refusal, "failed to store the webhook cursor, attempting its events only once");
                 while matches!(self.page().await, Ok(Next::Read)) || !self.mailbox.close_if_read() {
                 }
             }
         }
-        *self.mailbox.news() = News { is_closed: true, ..News::default() };
-        // A cursor that stays is resumed and released later.
+        *self.mailbox.state() = MailboxState { is_closed: true, ..MailboxState::default() };
+        // If this fails, the remaining cursor is resumed and released later.
         let _ = self.store(Cursor::release).await;
     }
 
@@ -205,7 +212,7 @@ impl Delivery {
                 Ok(Next::End) => return,
                 Err(refusal) => {
                     let conversation = self.cursor.conversation;
-                    tracing::debug!(%conversation, %refusal, "webhook events not read, retrying");
+                    tracing::debug!(%conversation, %refusal, "failed to read webhook events, retrying");
                     mesh_backoff.pause().await;
                 }
             }
@@ -215,9 +222,9 @@ impl Delivery {
         }
     }
 
-    /// Posts the events of one page of changes, up to the first that must be retried.
+    /// Posts the events in one page of changes, stopping at the first that must be retried.
     async fn page(&mut self) -> Result<Next, Refusal> {
-        self.mailbox.news().is_unread = false;
+        self.mailbox.state().is_unread = false;
         let Some(receiver) = self.receiver().await? else { return Ok(Next::End) };
         let (subscription, _permit) = (&receiver.subscription, receiver.requests.acquire().await);
         if self.outgoing.suspended.users(&self.tenant).await?.contains(&subscription.owner) {
@@ -254,7 +261,7 @@ impl Delivery {
         Ok(if self.cursor.ver < head_ver { Next::Read } else { Next::Idle })
     }
 
-    /// None when the subscription was deleted or disabled.
+    /// Returns the subscription's receiver, or `None` if the subscription was deleted or disabled.
     async fn receiver(&self) -> Result<Option<Arc<Receiver>>, Refusal> {
         let Cursor { subscription, conversation, .. } = &self.cursor;
         let active = self.outgoing.subscriptions.active(&self.tenant, unix_ms()).await?;
@@ -265,9 +272,9 @@ impl Delivery {
     async fn read(&self, subscription: &Subscription) -> Result<Answer, Refusal> {
         let (tenant, user) = (self.tenant.clone(), subscription.owner.clone());
         let reader = subscription.conversation.map(|_| Actor { tenant, user, device: None });
-        let limit = if self.mailbox.news().is_retrying { 1 } else { PAGE_CHANGES };
+        let limit = if self.mailbox.state().is_retrying { 1 } else { PAGE_CHANGES };
         let query = Query::Changes { after_ver: self.cursor.ver, limit };
-        self.outgoing.site.query(self.cursor.conversation, reader, query).await
+        self.outgoing.context.query(self.cursor.conversation, reader, query).await
     }
 
     async fn post(&mut self, to: &Subscription, change: &Change) -> Verdict {
@@ -295,9 +302,9 @@ impl Delivery {
             status: attempt.status(),
             error: attempt.error().unwrap_or_default().to_owned(),
         };
-        let letters = DeadLetters::of(&self.outgoing.site, &self.tenant, subscription);
-        if let Err(refusal) = until_answered(|| letters.add(&letter)).await {
-            tracing::warn!(%conversation, ver, %refusal, "dead letter not recorded, going on");
+        let letters = DeadLetters::of(&self.outgoing.context, &self.tenant, subscription);
+        if let Err(refusal) = retry_until_final(|| letters.add(&letter)).await {
+            tracing::warn!(%conversation, ver, %refusal, "failed to record a dead letter, continuing");
         }
     }
 
@@ -306,7 +313,8 @@ impl Delivery {
         Ok(Next::End)
     }
 
-    /// A failure leaves the older cursor, which costs duplicates at worst.
+    /// Stores the cursor if it has advanced. A failure leaves the older cursor, which at worst
+    /// causes duplicates.
     async fn checkpoint(&mut self) {
         if self.stored.0 != self.cursor.ver && self.store(Cursor::advance).await.is_ok() {
             self.stored = (self.cursor.ver, Instant::now());
@@ -314,6 +322,6 @@ impl Delivery {
     }
 
     async fn store(&self, write: Write) -> Result<Option<u64>, Refusal> {
-        until_answered(|| self.cursor.store(&self.outgoing.site, &self.tenant, write)).await
+        retry_until_final(|| self.cursor.store(&self.outgoing.context, &self.tenant, write)).await
     }
 }

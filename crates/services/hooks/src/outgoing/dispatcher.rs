@@ -1,11 +1,13 @@
-//! The consumer: it starts and wakes the deliveries of one shard. It never waits for a receiver.
+//! The log consumer that starts and wakes the deliveries of one shard. It never waits for a webhook
+//! receiver.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use conversation::log::LogFrame;
 use futures_util::future::try_join_all;
+use parking_lot::{Mutex, MutexGuard};
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::clock::unix_ms;
 use tokio_util::task::AbortOnDropHandle;
@@ -16,12 +18,14 @@ use wire::{ConversationId, ErrorCode, ShardId, TenantId};
 use super::cursor::Cursor;
 use super::delivery::{Claimed, Handle};
 use super::event::EventType;
-use super::{MESH_BACKOFF, Outgoing, until_answered};
+use super::{MESH_BACKOFF, Outgoing, retry_until_final};
 
-/// By subscription and conversation. The tenants' tables of cursors bound their number.
+/// Deliveries by subscription and conversation. Their number is bounded by the size of the tenants'
+/// cursor tables.
 type Deliveries = HashMap<(String, ConversationId), Handle>;
 
-/// Dropping it ends its deliveries. Their cursors stay for the next one.
+/// Dropping the dispatcher aborts its deliveries. Their cursors remain stored for the next
+/// dispatcher.
 pub(crate) struct Dispatcher {
     outgoing: Arc<Outgoing>,
     deliveries: Arc<Mutex<Deliveries>>,
@@ -33,15 +37,16 @@ impl Dispatcher {
         Self { outgoing, deliveries: Arc::default(), resuming: Vec::new() }
     }
 
-    /// Tells the deliveries that want this change. Returns the claims of those that it started.
+    /// Wakes or starts the deliveries that subscribe to this change. Returns the claims of the
+    /// newly started ones.
     async fn dispatch(
         &self,
         shard: ShardId,
         change: &Change,
         at_ms: u64,
     ) -> Result<Vec<Claimed>, Refusal> {
-        let Outgoing { site, subscriptions, .. } = &*self.outgoing;
-        let tenant = site.tenant_of(change).await?;
+        let Outgoing { context, subscriptions, .. } = &*self.outgoing;
+        let tenant = context.tenant_of(change).await?;
         let mut claims = Vec::new();
         let Some(active) = subscriptions.active(&tenant, at_ms).await? else {
             return Ok(claims);
@@ -56,7 +61,7 @@ impl Dispatcher {
             let (subscription, ver) = (key.0.clone(), change.ver.saturating_sub(1));
             let cursor = Cursor { subscription, conversation, shard, holder: 0, ver };
             let (handle, claimed) = Handle::start(&self.outgoing, &tenant, cursor, Some(change));
-            // Ended ones are swept before the map would grow.
+            // Remove finished deliveries before the map has to grow.
             if deliveries.len() == deliveries.capacity() {
                 deliveries.retain(|_, delivery| !delivery.has_ended());
             }
@@ -73,13 +78,14 @@ impl Consumer for Dispatcher {
         "hooks"
     }
 
-    fn begin(&mut self, context: &ConsumerContext) {
-        let (site, shard) = (&self.outgoing.site, context.shard());
-        for tenant in site.world.current_tenants().iter().filter(|tenant| tenant.zone == shard.zone)
+    fn begin(&mut self, consumer_context: &ConsumerContext) {
+        let (context, shard) = (&self.outgoing.context, consumer_context.shard());
+        for tenant in
+            context.world.current_tenants().iter().filter(|tenant| tenant.zone == shard.zone)
         {
             let deliveries = Arc::downgrade(&self.deliveries);
             let resume = resume(self.outgoing.clone(), deliveries, tenant.id.clone(), shard);
-            let task = site.tasks.spawn_until_stop("resume webhooks", resume);
+            let task = context.tasks.spawn_until_stop("resume webhooks", resume);
             self.resuming.push(AbortOnDropHandle::new(task));
         }
     }
@@ -87,21 +93,25 @@ impl Consumer for Dispatcher {
     async fn frame(
         &mut self,
         frame: Arc<LogFrame>,
-        context: &ConsumerContext,
+        consumer_context: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
         let mut claims = Vec::new();
         for change in &frame.changes {
-            // A creation names its tenant, which saves a read at the first message.
+            // A creation event contains the tenant. Caching it now saves a read for the first
+            // message.
             let is_creation = matches!(change.event, Event::Created(_));
             if !change.conversation.kind.is_chat()
                 || (!is_creation && EventType::of(change).is_none())
             {
                 continue;
             }
-            // The frame's time counts: a change's own may be older than its request.
-            match until_answered(|| self.dispatch(context.shard(), change, frame.ts_ms)).await {
+            // Use the frame's timestamp, because a change's own timestamp may be older than its
+            // request.
+            match retry_until_final(|| self.dispatch(consumer_context.shard(), change, frame.ts_ms))
+                .await
+            {
                 Ok(started) => claims.extend(started),
-                // The world no longer has its tenant.
+                // The tenant has been removed from the world.
                 Err(refusal) if refusal.code == ErrorCode::NotFound => {}
                 Err(refusal) => return Err(refusal.into()),
             }
@@ -124,7 +134,7 @@ async fn resume(
 ) {
     let read = || async {
         match outgoing.subscriptions.active(&tenant, unix_ms()).await? {
-            Some(_) => Cursor::all(&outgoing.site, &tenant).await,
+            Some(_) => Cursor::all(&outgoing.context, &tenant).await,
             None => Ok(Vec::new()),
         }
     };
@@ -138,5 +148,5 @@ async fn resume(
 }
 
 fn lock(deliveries: &Mutex<Deliveries>) -> MutexGuard<'_, Deliveries> {
-    deliveries.lock().unwrap_or_else(PoisonError::into_inner)
+    deliveries.lock()
 }

@@ -1,4 +1,5 @@
-//! A change as a subscriber gets it: the envelope that a member's session would get.
+//! Converts a change to a webhook event, which has the same envelope that a member's session would
+//! receive.
 
 use conversation::channel;
 use serde::{Deserialize, Serialize};
@@ -28,7 +29,7 @@ pub(super) enum EventType {
 }
 
 impl EventType {
-    /// None for a change that no subscriber hears of.
+    /// Returns the event type of a change, or `None` if the change is never sent to subscribers.
     pub(super) fn of(change: &Change) -> Option<Self> {
         let is_channel = change.conversation.kind == ConversationKind::Channel;
         match &change.event {
@@ -59,14 +60,14 @@ impl EventType {
     }
 }
 
-/// The `webhook-id`, the same in every attempt. After the loss of a region a `ver` may name another
-/// change, so the epoch is part of it.
+/// Returns the `webhook-id`, which is the same for every attempt. It includes the epoch, because a
+/// `ver` may refer to a different change after the loss of a region.
 pub(super) fn id(subscription: &str, change: &Change) -> String {
     let Change { conversation, epoch, ver, .. } = change;
     format!("evt_{}", names::hash(&format!("{subscription}.{conversation}.{}.{ver}", epoch.0)))
 }
 
-/// The body for a change that has an [`EventType`].
+/// Returns the request body for a change that has an [`EventType`].
 pub(super) fn body(change: &Change) -> String {
     if let Event::Message(message) = &change.event {
         envelope(change, "message.new", MessagePayload::new(change, message))

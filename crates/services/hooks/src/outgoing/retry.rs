@@ -1,4 +1,4 @@
-//! What follows an attempt. It depends on the event's age, so a restart loses no deadline.
+//! The retry policy for deliveries. It is based on the event's age, so deadlines survive a restart.
 
 use std::time::Duration;
 
@@ -7,17 +7,17 @@ use tasks::Backoff;
 use crate::Config;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// A longer `Retry-After` counts as this.
+/// Upper bound applied to `Retry-After`.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
-/// How one POST ended.
+/// The outcome of one POST.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Attempt {
     Answered {
         status: u16,
         retry_after: Option<Duration>,
     },
-    /// No connection, or no answer in time.
+    /// The connection failed or the request timed out.
     Unreachable,
     /// The egress rules forbid the address. Nothing was sent.
     Forbidden,
@@ -28,7 +28,7 @@ impl Attempt {
         if let Self::Answered { status, .. } = self { Some(status) } else { None }
     }
 
-    /// Why it failed, in the words of the API.
+    /// Returns the API's error code for a failed attempt.
     pub(super) fn error(self) -> Option<&'static str> {
         match self {
             Self::Answered { status: 200..300, .. } => None,
@@ -44,7 +44,7 @@ pub(super) enum Verdict {
     Delivered,
     Retry(Duration),
     DeadLetter,
-    /// The receiver wants nothing more.
+    /// The receiver does not want any more events.
     Gone,
 }
 
@@ -76,7 +76,7 @@ impl Policy {
         Backoff::new(PAUSE_MIN.min(self.pause_max), self.pause_max)
     }
 
-    /// `pause` is the next one of the [`Policy::backoff`].
+    /// Decides what to do after an attempt. `pause` is the next delay of the [`Policy::backoff`].
     pub(super) fn judge(&self, attempt: Attempt, age: Duration, pause: Duration) -> Verdict {
         if attempt.error().is_none() {
             Verdict::Delivered
@@ -84,8 +84,8 @@ impl Policy {
             Verdict::Gone
         } else if age >= self.window {
             Verdict::DeadLetter
-        } else if let Attempt::Answered { retry_after: Some(asked), .. } = attempt {
-            Verdict::Retry(asked.min(RETRY_AFTER_MAX).max(pause))
+        } else if let Attempt::Answered { retry_after: Some(requested), .. } = attempt {
+            Verdict::Retry(requested.min(RETRY_AFTER_MAX).max(pause))
         } else {
             Verdict::Retry(pause)
         }
@@ -99,7 +99,7 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3_600);
 
     #[test]
-    fn a_dead_receiver_is_tried_every_few_minutes_for_a_day() {
+    fn an_unreachable_receiver_is_retried_every_few_minutes_for_a_day() {
         let policy = Policy::new(&Config::default());
         let (mut age, mut attempts, mut backoff) = (Duration::ZERO, 0, policy.backoff());
         while let Verdict::Retry(pause) =
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_status_and_retry_after_decide_within_bounds() {
+    fn status_and_retry_after_determine_the_verdict_within_bounds() {
         let policy = Policy::new(&Config::default());
         for (status, retry_after, age, verdict) in [
             (204, None, 99 * HOUR, Verdict::Delivered),

@@ -1,10 +1,10 @@
-//! Signatures of the Standard Webhooks specification, scheme `v1`.
+//! Signatures according to the Standard Webhooks specification, scheme `v1`.
 
 use data_encoding::BASE64;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
-/// The key of one subscription. It has no `Debug`, so that no log shows it.
+/// The signing key of one subscription. It does not implement `Debug`, so that it cannot be logged.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Secret(Vec<u8>);
 
@@ -13,12 +13,12 @@ impl Secret {
         Self(rand::random::<[u8; 32]>().into())
     }
 
-    /// The form that the receiver's library takes.
+    /// Returns the key in the format that Standard Webhooks libraries expect.
     pub(super) fn reveal(&self) -> String {
         format!("whsec_{}", BASE64.encode(&self.0))
     }
 
-    /// The header `webhook-signature`.
+    /// Returns the value of the `webhook-signature` header.
     pub(super) fn sign(&self, id: &str, timestamp_s: u64, body: &str) -> String {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.0);
         let tag = hmac::sign(&key, format!("{id}.{timestamp_s}.{body}").as_bytes());
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_vector_of_the_reference_libraries_is_reproduced() {
+    fn the_signature_matches_the_reference_test_vector() {
         let secret = Secret(BASE64.decode(b"MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap());
         assert_eq!(
             secret.sign("msg_p5jXN8AQM9LWM0D4loKWxJek", 1_614_265_330, r#"{"test": 2432232314}"#),

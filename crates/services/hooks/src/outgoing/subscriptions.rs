@@ -1,15 +1,15 @@
-//! The subscriptions of a tenant, and each node's cached copy of them.
+//! A tenant's subscriptions and each node's cached copy of them.
 //!
-//! A copy is a read lease: it counts for [`LEASE`] from the start of its read. A writer waits the
-//! lease out before it answers. So every event after the answer meets the new state, and no message
-//! causes a read. Renewing a lease reads one number, the revision.
+//! A copy acts as a read lease, valid for [`LEASE`] from the start of its read. A writer waits for
+//! the lease to expire before it responds. Every event after the response therefore sees the new
+//! state, without a read per message. Renewing a lease reads a single number, the revision.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use service::{Cache, Site, Table};
+use service::{Cache, ServiceContext, Table};
 use tasks::clock::unix_ms;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -21,15 +21,17 @@ use super::event::EventType;
 use super::signature::Secret;
 
 const LEASE: Duration = Duration::from_millis(500);
-/// The clocks of two nodes may differ by this much.
+/// Maximum assumed clock difference between two nodes.
 const CLOCK_SKEW: Duration = Duration::from_millis(500);
-/// A copy is read anew after this long, because a writer may have died before the revision changed.
+/// A copy is reloaded after this long, because a writer may have crashed before updating the
+/// revision.
 const COPY_TTL: Duration = Duration::from_secs(60);
 const TENANTS_CACHED: usize = 1_024;
-/// Requests of one node that are open at one receiver. Further deliveries wait.
+/// Maximum number of concurrent requests from one node to one receiver. Further deliveries wait.
 const REQUESTS_OPEN_MAX: usize = 32;
 const REVISION: &str = "revision";
-/// An entry lists the subscriptions of one user. So no user can use up the table's keys.
+/// Key prefix of the entry that lists a user's subscriptions. With one entry per user, no user can
+/// exhaust the table's keys.
 const OF_USER: &str = "user/";
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -38,7 +40,7 @@ pub(super) struct Subscription {
     pub(super) owner: UserId,
     pub(super) url: String,
     pub(super) events: Vec<EventType>,
-    /// None: all conversations of the tenant.
+    /// `None` subscribes to all conversations of the tenant.
     pub(super) conversation: Option<ConversationId>,
     pub(super) secret: Secret,
     pub(super) created_ms: u64,
@@ -59,19 +61,19 @@ pub(super) enum State {
 }
 
 impl Subscription {
-    /// Whether it asks for changes of this kind.
+    /// Returns whether the subscription includes changes of this type.
     pub(super) fn wants(&self, change: &Change) -> bool {
         EventType::of(change).is_some_and(|kind| self.events.contains(&kind))
     }
 }
 
-/// An active subscription at one node.
+/// An active subscription and this node's limit on concurrent requests to it.
 pub(super) struct Receiver {
     pub(super) subscription: Subscription,
     pub(super) requests: Semaphore,
 }
 
-/// The active subscriptions of a tenant, by their conversation.
+/// The active subscriptions of a tenant, by conversation.
 #[derive(Default)]
 pub(super) struct Active(HashMap<Option<ConversationId>, Vec<Arc<Receiver>>>);
 
@@ -82,19 +84,21 @@ impl Active {
 }
 
 pub(super) struct Subscriptions {
-    site: Site,
+    context: ServiceContext,
     revisions: Cache<TenantId, Option<u64>>,
-    /// Each with its revision. One for a tenant: any user can cause new revisions.
+    /// The cached copies, each with its revision. Only one is kept per tenant, because any user can
+    /// cause new revisions.
     copies: Cache<TenantId, (u64, Arc<Active>)>,
 }
 
 impl Subscriptions {
-    pub(super) fn new(site: Site) -> Self {
+    pub(super) fn new(context: ServiceContext) -> Self {
         let revisions = Cache::new(TENANTS_CACHED, COPY_TTL);
-        Self { site, revisions, copies: Cache::new(TENANTS_CACHED, COPY_TTL) }
+        Self { context, revisions, copies: Cache::new(TENANTS_CACHED, COPY_TTL) }
     }
 
-    /// Includes every write that was answered before `as_of_ms`. None: the tenant never subscribed.
+    /// Returns the active subscriptions, including every write that was acknowledged before
+    /// `as_of_ms`. Returns `None` if the tenant has never had a subscription.
     pub(super) async fn active(
         &self,
         tenant: &TenantId,
@@ -138,7 +142,7 @@ impl Subscriptions {
         Ok(self.table(tenant).get(&format!("{OF_USER}{user}")).await?.unwrap_or_default())
     }
 
-    /// Changes a user's subscriptions. Returns when no node uses an older copy.
+    /// Changes a user's subscriptions and waits until no node can still be using an older copy.
     pub(super) async fn update(
         &self,
         tenant: &TenantId,
@@ -172,6 +176,6 @@ impl Subscriptions {
     }
 
     fn table(&self, tenant: &TenantId) -> Table {
-        self.site.table(tenant, "hooks/subscriptions")
+        self.context.table(tenant, "hooks/subscriptions")
     }
 }

@@ -1,5 +1,6 @@
-//! The edge calls this before a send with attachments. It describes the files, and notes in each
-//! record where the message will be. That keeps the file, and lets a recipient find the message.
+//! The call that an edge makes before sending a message with attachments. It returns the files'
+//! descriptions and records in each file where the message will appear. That reference prevents the
+//! file's removal and lets a recipient find the message.
 
 use std::sync::Arc;
 
@@ -14,18 +15,21 @@ use crate::access;
 use crate::record::Reference;
 use crate::shared::{File, Shared, not_found};
 
-/// The path is the conversation, the message id, and the media ids.
+/// The path parameters are the conversation id, the message id and the media ids.
 pub(super) async fn attach(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let (sender, message_id) = (&call.actor()?, call.path(1)?);
-    let conversation = shared.site.conversation(&sender.tenant, call.path(0)?)?;
+    let conversation = shared.context.conversation(&sender.tenant, call.path(0)?)?;
     let files = call.head.path[2..].iter().map(|id| shared.file(&sender.tenant, id));
     let files = files.collect::<Result<Vec<_>, _>>()?;
-    // It also refuses a sender who is no member.
+    // This query also rejects a sender who is not a member.
     let empty_page = Query::History { before: Some(1), after: None, limit: 1, notes: false };
-    let head = shared.site.query(conversation, Some(sender.clone()), empty_page);
+    let head = shared.context.query(conversation, Some(sender.clone()), empty_page);
     let described = try_join_all(files.iter().map(|file| describe(file, sender)));
     let (Answer::History { head_seq, .. }, described) = try_join(head, described).await? else {
-        return Err(Refusal::new(ErrorCode::Internal, "the owner gave another answer"));
+        return Err(Refusal::new(
+            ErrorCode::Internal,
+            "unexpected response type from the shard owner",
+        ));
     };
     let pending = Reference::Pending { conversation, after_seq: head_seq, at_ms: unix_ms() };
     try_join_all(files.iter().map(|file| refer(file, message_id, pending))).await?;

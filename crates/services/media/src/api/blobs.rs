@@ -1,4 +1,5 @@
-//! `/v1/blobs/{ticket}`: bytes that the edge streams. The ticket is the only credential.
+//! `/v1/blobs/{ticket}`: uploads and downloads streamed through the edge. The ticket is the only
+//! credential.
 
 use std::sync::Arc;
 
@@ -18,8 +19,9 @@ use crate::shared::{File, Shared, not_found};
 use crate::storage::{self, failed};
 use crate::ticket::{Action, Ticket, Variant};
 
-/// Of one user at one node. Full: `overloaded`. A client decides how long a transfer lasts, so one
-/// user must not get all of the tenant's calls.
+/// Maximum number of concurrent transfers per user on one node. Further ones fail with
+/// `overloaded`. The client controls how long a transfer lasts, so one user must not be able to
+/// occupy all of the tenant's calls.
 const TRANSFERS_MAX: u32 = 24;
 
 pub(super) async fn put(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
@@ -52,7 +54,8 @@ pub(super) async fn get(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refus
         let reply = Reply::stream(416, stream::empty().boxed());
         return Ok(reply.header("content-range", format!("bytes */{size}")));
     }
-    // A single chunk waits for no client, and a page loads many thumbnails at once.
+    // A single-chunk download needs no permit: it never waits for the client, and a page loads many
+    // thumbnails concurrently.
     let is_long = wanted.end - wanted.start > service::CHUNK_BYTES as u64;
     let permit = is_long.then(|| begin_transfer(&file, ticket)).transpose()?;
     let options = GetOptions { range: Some(wanted.clone().into()), ..GetOptions::default() };
@@ -73,7 +76,7 @@ pub(super) async fn get(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refus
         .header("content-disposition", disposition(&record.declared.name, content.image.is_some()))
         .header("accept-ranges", "bytes")
         .header("cache-control", format!("private, max-age={}", shared.config.url_ttl_s))
-        // The edge's origin is the chat page's: nothing from here may run in it.
+        // The edge has the same origin as the web chat, so downloaded content must never execute.
         .header("x-content-type-options", "nosniff")
         .header("content-security-policy", "default-src 'none'; sandbox"))
 }
@@ -90,18 +93,18 @@ async fn admit(shared: &Arc<Shared>, head: &CallHead) -> Result<(File, Record, T
 }
 
 fn begin_transfer(file: &File, ticket: Ticket) -> Result<Permit<String>, Refusal> {
-    let permit = file.lane.transfers.try_acquire(ticket.holder.to_string(), TRANSFERS_MAX);
-    permit.ok_or_else(|| Refusal::new(ErrorCode::Overloaded, "too many requests at once"))
+    let permit = file.limiters.transfers.try_acquire(ticket.holder.to_string(), TRANSFERS_MAX);
+    permit.ok_or_else(|| Refusal::new(ErrorCode::Overloaded, "too many concurrent requests"))
 }
 
 fn invalid() -> Refusal {
     Refusal::new(ErrorCode::Forbidden, "the URL is invalid or has expired")
 }
 
-/// Fails unless the body has exactly so many bytes.
+/// Wraps a body so that it fails unless its length is exactly `bytes`.
 fn exactly(body: Body, bytes: u64) -> Body {
     stream::try_unfold((body, bytes), move |(mut body, left)| async move {
-        let wrong = |code| Refusal::new(code, format!("this URL takes exactly {bytes} bytes"));
+        let wrong = |code| Refusal::new(code, format!("this URL requires exactly {bytes} bytes"));
         let Some(chunk) = body.try_next().await? else {
             return if left == 0 { Ok(None) } else { Err(wrong(ErrorCode::BadRequest)) };
         };
@@ -112,7 +115,7 @@ fn exactly(body: Body, bytes: u64) -> Body {
     .boxed()
 }
 
-/// One range of RFC 9110, section 14.1.2. None: the header is ignored.
+/// Parses a single byte range (RFC 9110, section 14.1.2). `None` means that the header is ignored.
 fn parse_range(header: &str) -> Option<GetRange> {
     match header.strip_prefix("bytes=")?.split_once('-')? {
         ("", length) => length.parse().ok().map(GetRange::Suffix),

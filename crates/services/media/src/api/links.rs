@@ -1,4 +1,4 @@
-//! The one place that makes URLs: presigned ones of a bucket, or tickets of the edge.
+//! Creates all media URLs: presigned bucket URLs, or edge URLs with a ticket.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,14 +20,14 @@ use crate::ticket::{Action, Ticket, Variant, holder};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Parameters {
-    /// The URLs lead to the edge, even where a bucket holds the file.
+    /// Whether the URLs point to the edge even if the file is stored in a bucket.
     #[serde(default)]
     proxy: bool,
 }
 
 pub(super) struct Links<'a> {
     file: &'a File,
-    /// The bucket that the client talks to. None: it talks to the edge.
+    /// The bucket that the client accesses directly, or `None` if the client goes through the edge.
     direct: Option<&'a Backend>,
     edge_url: String,
     holder: u32,
@@ -121,7 +121,7 @@ impl<'a> Links<'a> {
         };
         let ttl = Duration::from_secs(shared.config.url_ttl_s.into());
         let url = signer.sign(method, &key, ttl).await.map_err(failed)?;
-        shared.site.egress.check_host(*zone, url.host_str().unwrap_or_default())?;
+        shared.context.egress.check_host(*zone, url.host_str().unwrap_or_default())?;
         Ok(url.into())
     }
 }

@@ -1,7 +1,7 @@
-//! An upload: announced, perhaps resumed, completed. Only its owner sees it.
+//! Creates, resumes and completes uploads. An upload is visible only to its owner.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use service::{Call, Reply};
@@ -17,12 +17,12 @@ use crate::record::{Record, State, check_declared};
 use crate::shared::{File, Shared, not_found, random_hex};
 use crate::{pipeline, quota, scanner};
 
-/// `complete` waits so long for the verdict, then answers `scanning`.
+/// Time for which `complete` waits for the result of the check before it responds with `scanning`.
 const VERDICT_WAIT: Duration = Duration::from_secs(5);
 
 /// `POST /v1/media`
 pub(super) async fn create(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, Refusal> {
-    let id = MediaId::new(shared.site.node.region, unix_ms(), rand::random()).to_string();
+    let id = MediaId::new(shared.context.node.region, unix_ms(), rand::random()).to_string();
     let file = shared.file(&call.head.tenant, &id)?;
     let (links, owner) = (Links::new(&file, &call)?, call.actor()?.user);
     let declared: CreateMedia = call.json().await?;
@@ -33,14 +33,15 @@ pub(super) async fn create(shared: &Arc<Shared>, mut call: Call) -> Result<Reply
     check_declared(&declared, bytes_max)?;
     let record = Record::new(owner, declared, random_hex(), unix_ms());
     let response = links.upload(&record, &BTreeMap::new()).await?;
-    let allowances = || file.lane.allowances.lock().unwrap_or_else(PoisonError::into_inner);
+    let allowances = || file.limiters.allowances.lock();
     let (owner, bytes) = (&record.owner, record.declared.bytes);
     allowances().take(owner, bytes, &shared.config, unix_ms())?;
     announce(&file, &record).await.inspect_err(|_| allowances().refund(owner, bytes))?;
     Ok(Reply::json(201, &response))
 }
 
-/// The marker comes before the record, so the sweeper finds every file.
+/// Reserves quota and stores the record. The marker is written before the record, so that the
+/// sweeper finds every file.
 async fn announce(file: &File, record: &Record) -> Result<(), Refusal> {
     file.storage().await?.mark(&file.keys.due_marker).await?;
     quota::reserve(file, record.declared.bytes).await?;
@@ -67,7 +68,7 @@ pub(super) async fn complete(file: File, call: Call) -> Result<Reply, Refusal> {
     if record.state == State::Uploading {
         let storage = file.storage().await?;
         if record.sources(&storage.arrived(&file.keys).await?).is_none() {
-            return Err(Refusal::new(ErrorCode::Conflict, "bytes are missing; resume the upload"));
+            return Err(Refusal::new(ErrorCode::Conflict, "the upload is incomplete; resume it"));
         }
         storage.mark(&file.keys.scan_marker).await?;
         let close = |record: &mut Record| {
@@ -90,7 +91,7 @@ pub(super) async fn complete(file: File, call: Call) -> Result<Reply, Refusal> {
 pub(super) fn check_open(record: &Record) -> Result<(), Refusal> {
     match record.state == State::Uploading {
         true => Ok(()),
-        false => Err(Refusal::new(ErrorCode::Conflict, "the upload is completed")),
+        false => Err(Refusal::new(ErrorCode::Conflict, "the upload is already complete")),
     }
 }
 

@@ -1,4 +1,5 @@
-//! Decodes an image within limits, removes its metadata, and makes its thumbnail. It blocks.
+//! Decodes an image within limits, removes its metadata and creates its thumbnail. These operations
+//! block.
 
 use std::io::Cursor;
 
@@ -9,7 +10,7 @@ use image::{DynamicImage, ImageDecoder as _, ImageError, ImageFormat, ImageReade
 use super::metadata;
 use crate::record::ImageFacts;
 
-/// The longer side of a thumbnail.
+/// Maximum length of a thumbnail's longer side.
 const THUMBNAIL_PIXELS: u32 = 480;
 const JPEG_QUALITY: u8 = 88;
 
@@ -21,7 +22,7 @@ pub(crate) struct Prepared {
 
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(crate) enum PrepareError {
-    #[error("the image is over a limit")]
+    #[error("the image exceeds a limit")]
     TooLarge,
     #[error("the image is damaged")]
     Damaged,
@@ -33,7 +34,7 @@ impl From<ImageError> for PrepareError {
     }
 }
 
-/// None: this program does not decode the type.
+/// Returns the image format for a content type, or `None` if this build cannot decode it.
 pub(crate) fn format(content_type: &str) -> Option<ImageFormat> {
     ImageFormat::from_mime_type(content_type).filter(ImageFormat::reading_enabled)
 }
@@ -53,12 +54,12 @@ pub(crate) fn prepare(
     if u64::from(width) * u64::from(height) > pixels_max || decoder.total_bytes() > bytes_max {
         return Err(PrepareError::TooLarge);
     }
-    // Half a JPEG decodes without an error, but fails here.
+    // A truncated JPEG decodes without an error, but fails here.
     let mut full = metadata::strip(format, file).ok_or(PrepareError::Damaged)?;
     let orientation = decoder.orientation().unwrap_or(Orientation::NoTransforms);
     let mut image = DynamicImage::from_decoder(decoder)?;
     if orientation != Orientation::NoTransforms {
-        // The orientation goes with the EXIF, so the pixels must turn.
+        // The orientation tag is removed with the EXIF data, so it must be applied to the pixels.
         image.apply_orientation(orientation);
         full = encode(&image, format)?;
     }
@@ -95,7 +96,7 @@ mod tests {
     const SECRET: &[u8] = b"52.52N 13.40E";
     const PIXELS_MAX: u64 = 1_000_000;
 
-    /// 600 by 20 pixels, with the secret in its EXIF.
+    /// Returns a 600 by 20 pixel image with the secret in its EXIF data.
     fn photo(format: ImageFormat, orientation: u8) -> Vec<u8> {
         fn write(mut encoder: impl ImageEncoder, orientation: u8) {
             let tiff = b"II*\0\x08\0\0\0\x01\0\x12\x01\x03\0\x01\0\0\0";
@@ -123,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_and_trailers_go_and_every_pixel_stays() {
+    fn metadata_and_trailers_are_removed_and_pixels_are_preserved() {
         for format in FORMATS {
             let file = [&photo(format, 1)[..], SECRET].concat();
             let prepared = prepare(&file, format, PIXELS_MAX).unwrap();
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pixels_turn_before_the_orientation_goes() {
+    fn the_orientation_is_applied_before_it_is_removed() {
         for format in FORMATS {
             let Prepared { full, facts, .. } =
                 prepare(&photo(format, 6), format, PIXELS_MAX).unwrap();
@@ -144,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_over_the_limit_or_cut_anywhere_is_refused() {
+    fn an_oversized_or_truncated_image_is_rejected() {
         for format in FORMATS {
             let file = photo(format, 1);
             assert_eq!(prepare(&file, format, 11_999).err(), Some(PrepareError::TooLarge));

@@ -1,7 +1,8 @@
-//! Copies an image without its metadata. The pixels are not encoded again.
+//! Copies an image without its metadata. The pixels are not re-encoded.
 //!
-//! Each function keeps a list of known blocks and drops whatever follows the image's end: phones
-//! append further images there, with their own EXIF. None: the container is damaged or cut short.
+//! Each function keeps only an allowlist of block types and drops all data after the end of the
+//! image, where phones append further images with their own EXIF data. The functions return `None`
+//! if the container is damaged or truncated.
 
 use image::ImageFormat;
 
@@ -15,11 +16,11 @@ pub(super) fn strip(format: ImageFormat, file: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// ITU T.81, annex B.
+/// Strips a JPEG (ITU T.81, annex B).
 fn jpeg(mut rest: &[u8]) -> Option<Vec<u8>> {
     const END: u8 = 0xd9;
     const START_OF_SCAN: u8 = 0xda;
-    // Not a stuffed zero, a restart marker or a fill byte.
+    // Excludes stuffed zeros, restart markers and fill bytes.
     let is_marker = |two: &[u8]| two[0] == 0xff && !matches!(two[1], 0 | 0xd0..=0xd7 | 0xff);
     let mut out = rest.split_off(..2)?.to_vec();
     let mut in_scan = false;
@@ -39,7 +40,7 @@ fn jpeg(mut rest: &[u8]) -> Option<Vec<u8>> {
             (0xe0, data) => data.starts_with(b"JFIF\0"),
             (0xe2, data) => data.starts_with(b"ICC_PROFILE\0"),
             (0xee, data) => data.starts_with(b"Adobe"),
-            // Other application segments, and comments.
+            // Drop the other application segments and comments.
             _ => marker < 0xe0,
         };
         if is_needed {
@@ -49,7 +50,7 @@ fn jpeg(mut rest: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// Keeps pixels, colour and animation.
+/// Strips a PNG, keeping the chunks for pixels, colour and animation.
 fn png(mut rest: &[u8]) -> Option<Vec<u8>> {
     const KEPT: [&[u8]; 15] = [
         b"IHDR", b"PLTE", b"IDAT", b"IEND", b"tRNS", b"gAMA", b"cHRM", b"sRGB", b"iCCP", b"cICP",
@@ -68,7 +69,7 @@ fn png(mut rest: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// RFC 9649, section 2.
+/// Strips a WebP file (RFC 9649, section 2).
 fn webp(file: &[u8]) -> Option<Vec<u8>> {
     const KEPT: [&[u8]; 7] = [b"VP8X", b"VP8 ", b"VP8L", b"ALPH", b"ICCP", b"ANIM", b"ANMF"];
     const EXIF_AND_XMP_FLAGS: u8 = 0b1100;

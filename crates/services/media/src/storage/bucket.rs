@@ -1,4 +1,5 @@
-//! S3, GCS and Azure. Every request leaves through the egress, under the rules of the bucket's zone.
+//! Buckets on S3, GCS and Azure. Every request goes through the egress client and is subject to the
+//! rules of the bucket's zone.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -17,44 +18,48 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
 use object_store::signer::Signer;
 use object_store::{ClientOptions, RetryConfig};
-use service::{Chosen, Egress, EgressError, Site};
+use service::{Chosen, Egress, EgressError, ServiceContext};
 use url::Url;
 use wire::{RegionId, ZoneId};
 
 use super::{Backend, Storage, UrlSigner};
 use crate::config::BucketConfig;
 
-/// Until the head of the response.
+/// Timeout for receiving the response headers.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 type OpenError = Box<dyn std::error::Error>;
 
 pub(super) fn open_all(
-    site: &Site,
+    context: &ServiceContext,
     configs: &[BucketConfig],
 ) -> Result<HashMap<(ZoneId, RegionId), Storage>, String> {
     let mut buckets = HashMap::new();
     for config in configs {
-        let named =
-            site.world.zone_by_name(&config.zone).zip(site.world.region_by_name(&config.region));
+        let named = context
+            .world
+            .zone_by_name(&config.zone)
+            .zip(context.world.region_by_name(&config.region));
         let Some((zone, region)) = named.filter(|(zone, region)| zone.regions.contains(&region.id))
         else {
-            return Err(format!("{config:?}: the world has no such region in such a zone"));
+            return Err(format!(
+                "{config:?}: the world has no such zone, or the region is not part of it"
+            ));
         };
-        if !zone.regions.contains(&site.node.region) {
+        if !zone.regions.contains(&context.node.region) {
             continue;
         }
-        let connector = Connector { egress: site.egress.clone(), zone: zone.id };
+        let connector = Connector { egress: context.egress.clone(), zone: zone.id };
         let storage = open(config, connector).map_err(|error| format!("{config:?}: {error}"))?;
         if buckets.insert((zone.id, region.id), storage).is_some() {
-            return Err(format!("{config:?} is named twice"));
+            return Err(format!("{config:?} is configured twice"));
         }
     }
     Ok(buckets)
 }
 
 fn open(config: &BucketConfig, connector: impl HttpConnector) -> Result<Storage, OpenError> {
-    // The builders have the same methods and no common trait.
+    // A macro is needed because the builders have the same methods but no common trait.
     macro_rules! build {
         ($builder:ty, $put_headers:expr) => {{
             let retry = RetryConfig { max_retries: 3, ..RetryConfig::default() };
@@ -71,7 +76,7 @@ fn open(config: &BucketConfig, connector: impl HttpConnector) -> Result<Storage,
         Some(("s3", _)) => build!(AmazonS3Builder, &[]),
         Some(("gs", _)) => build!(GoogleCloudStorageBuilder, &[]),
         Some(("az", _)) => build!(MicrosoftAzureBuilder, &[("x-ms-blob-type", "BlockBlob")]),
-        _ => Err("url starts with s3://, gs:// or az://".into()),
+        _ => Err("url must start with s3://, gs:// or az://".into()),
     }
 }
 
@@ -116,7 +121,7 @@ impl HttpService for Connector {
             .map_err(|elapsed| HttpError::new(HttpErrorKind::Timeout, elapsed))?
             .map_err(|error| match error {
                 EgressError::Refused(refusal) => HttpError::new(HttpErrorKind::Unknown, refusal),
-                // The library retries this kind.
+                // `object_store` retries errors of this kind.
                 EgressError::Failed(why) => {
                     HttpError::new_boxed(HttpErrorKind::Request, why.into())
                 }

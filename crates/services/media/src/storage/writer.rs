@@ -1,4 +1,4 @@
-//! Writes a stream as one object, with bounded memory. The object appears whole or not at all.
+//! Writes a stream as one object, using bounded memory. The object appears atomically.
 
 use std::sync::Arc;
 
@@ -10,14 +10,15 @@ use wire::command::Refusal;
 
 use super::failed;
 
-/// The smallest part that S3 takes. Some providers want all parts but the last equal in size.
+/// The minimum part size of S3. Some providers require all parts except the last to have the same
+/// size.
 const PART_BYTES: usize = 5 << 20;
 
 pub(crate) struct Writer {
     objects: Arc<dyn ObjectStore>,
     key: Path,
     attributes: Attributes,
-    /// Begun when the first part is full.
+    /// The multipart upload, started when the first part is full.
     upload: Option<Box<dyn MultipartUpload>>,
 }
 
@@ -32,14 +33,14 @@ impl Writer {
     }
 
     /// # Errors
-    /// The stream's or the storage's. No object was written.
+    /// Returns the error of the stream or of the storage. No object has been written in that case.
     pub(crate) async fn put_stream(
         mut self,
         chunks: &mut (dyn Stream<Item = Result<Bytes, Refusal>> + Send + Unpin),
     ) -> Result<(), Refusal> {
         let written = self.write(chunks).await;
         if let (Err(_), Some(upload)) = (&written, &mut self.upload) {
-            // The bucket's lifecycle rule removes the parts if this fails too.
+            // If this also fails, the bucket's lifecycle rule removes the parts.
             let _ = upload.abort().await;
         }
         written

@@ -1,4 +1,4 @@
-//! Checks one message or edit, and carries out the verdict. Every step may be repeated.
+//! Checks one message or edit against the rules and enforces the verdict. Every step is idempotent.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::rules::{Rule, RuleSet, Subject, Verdict};
 use crate::tenants::Tenant;
 use crate::tenants::checks::count_unchecked;
 
-/// Members see this user in `deleted_by` when a rule removes a message.
+/// The user id that members see in `deleted_by` when a rule removes a message.
 const RULES_USER: &str = "moderation";
 
 pub(super) struct Check {
@@ -27,7 +27,7 @@ pub(super) struct Check {
     pub(super) message: Message,
     /// See [`Subject::earlier_ms`].
     pub(super) earlier_ms: Vec<u64>,
-    /// When the consumer got the frame.
+    /// The time at which the consumer received the frame.
     pub(super) seen: Instant,
 }
 
@@ -41,11 +41,11 @@ impl Check {
         if let Err(Refusal { code, .. }) = checked.await {
             count_unchecked("refused");
             let (conversation, seq) = (self.conversation, self.message.seq);
-            tracing::warn!(%conversation, seq, %code, "a check was refused and is left out");
+            tracing::warn!(%conversation, seq, %code, "moderation check failed permanently, skipping it");
         }
     }
 
-    /// The strictest rule that the message breaks.
+    /// Returns the strictest rule that the message violates.
     async fn broken<'a>(&self, tenant: &Tenant, rules: &'a RuleSet) -> Option<&'a Rule> {
         let Self { conversation, ts_ms, message, earlier_ms, .. } = self;
         let text = message.draft.body.text().unwrap_or_default();
@@ -62,18 +62,18 @@ impl Check {
             "body": text,
         });
         let request = request.to_string().into();
-        let score = tenant.classifier.score(&tenant.site, &tenant.id, classifier, request).await;
+        let score = tenant.classifier.score(&tenant.context, &tenant.id, classifier, request).await;
         if score.is_none() {
             count_unchecked("classifier");
         }
         if score.is_some_and(|score| score >= classifier.threshold) { Some(rule) } else { broken }
     }
 
-    /// The evidence is durable before the message goes.
+    /// Enforces the rule's verdict. The evidence is stored durably before the message is removed.
     async fn enforce(&self, tenant: &Tenant, rule: &Rule) -> Result<(), Refusal> {
         let Self { conversation, ver, ts_ms, ref message, .. } = *self;
-        let (site, verdict) = (&tenant.site, rule.action);
-        let reports = Reports::of(site, &tenant.id);
+        let (context, verdict) = (&tenant.context, rule.action);
+        let reports = Reports::of(context, &tenant.id);
         if actions::is_release(&reports, conversation, message).await? {
             return Ok(());
         }
@@ -84,20 +84,21 @@ impl Check {
         let evidence = Evidence::new(message, ts_ms, &[], None);
         let id = reports.file(&format!("rule/{conversation}/{ver}"), &report, &evidence).await?;
         if verdict >= Verdict::Hold {
-            let user = UserId::new(RULES_USER).expect("it is a user's name");
+            let user = UserId::new(RULES_USER).expect("the constant is a valid user id");
             let actor = Actor { tenant: tenant.id.clone(), user, device: None };
-            actions::remove(site, actor, &report).await?;
+            actions::remove(context, actor, &report).await?;
         }
         let (action, mut detail) = (format!("rule.{}", verdict.as_str()), report.detail(&id));
         detail["rule"] = json!(rule.name);
-        audit::append(site, &tenant.id, &audit::Entry { ts_ms, by: None, action, detail }).await?;
+        audit::append(context, &tenant.id, &audit::Entry { ts_ms, by: None, action, detail })
+            .await?;
         metrics::counter!("hearth_moderation_verdicts_total", "verdict" => verdict.as_str())
             .increment(1);
         Ok(())
     }
 }
 
-/// Repeats a step while it is refused for now.
+/// Retries a step for as long as it fails with a retryable error.
 async fn retry<T, F: Future<Output = Result<T, Refusal>>>(step: impl Fn() -> F) -> F::Output {
     let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
     loop {

@@ -1,13 +1,13 @@
-//! The copy of a reported message. Later edits and deletions do not touch it. Pure.
+//! A snapshot of a reported message, unaffected by later edits and deletions. Performs no I/O.
 
 use serde::{Deserialize, Serialize};
 use wire::change::{Message, Recorded};
 use wire::message::Draft;
 use wire::{ClientMsgId, UserId};
 
-/// Of each message before the reported one.
+/// Maximum number of characters kept of each preceding message.
 const CONTEXT_CHARS: usize = 500;
-/// The largest value of a table.
+/// The maximum size of a table value.
 const BYTES_MAX: usize = 128 * 1024;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -55,7 +55,8 @@ impl Evidence {
         });
         let mut this =
             Self { message: MessageCopy::new(of, ts_ms), context: context.collect(), note };
-        // JSON writes a control character as six bytes. That must not make a message unreportable.
+        // JSON encodes a control character as six bytes. Drop the optional parts, so that such a
+        // message can still be reported.
         if serde_json::to_vec(&this).is_ok_and(|json| json.len() > BYTES_MAX) {
             this.context.clear();
             this.message.mentions.clear();
@@ -63,7 +64,7 @@ impl Evidence {
         this
     }
 
-    /// The message, to be posted again.
+    /// Converts the evidence to a draft, so that the message can be posted again.
     pub(super) fn into_draft(self, client_msg_id: ClientMsgId) -> Draft {
         let MessageCopy { body, reply_to, thread, mentions, meta_json, .. } = self.message;
         Draft { reply_to, thread, mentions, meta: meta_json, ..Draft::text(client_msg_id, body) }

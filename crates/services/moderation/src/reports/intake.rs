@@ -1,8 +1,9 @@
-//! Takes a user's report. The message is read as that user, so they report only what they may read.
+//! Accepts a user's report. The message is read on behalf of that user, so users can report only
+//! messages that they may read.
 
 use serde::{Deserialize, Serialize};
 use service::journal::EntryId;
-use service::{Site, audit};
+use service::{ServiceContext, audit};
 use tasks::clock::unix_ms;
 use wire::ErrorCode;
 use wire::command::{Actor, Answer, Query, Refusal};
@@ -14,7 +15,7 @@ use crate::text::check_reason;
 const NOTE_BYTES: usize = 2_048;
 const CONTEXT_MESSAGES: u16 = 5;
 const DAY_MS: u64 = 24 * 3_600_000;
-/// In the reporter's own table.
+/// Key of the list of recent reports, in the reporter's own table.
 const RECENT_KEY: &str = "moderation/reports";
 
 /// Request body of `POST /v1/reports`.
@@ -36,7 +37,7 @@ pub(crate) struct CreateReport {
 }
 
 pub(crate) async fn file(
-    site: &Site,
+    context: &ServiceContext,
     reporter: &Actor,
     request: CreateReport,
     per_day: u8,
@@ -45,46 +46,49 @@ pub(crate) async fn file(
     let Actor { tenant, user, .. } = reporter;
     check_reason(&reason)?;
     if note.as_ref().is_some_and(|note| note.len() > NOTE_BYTES) {
-        let message = format!("note: more than {NOTE_BYTES} bytes");
+        let message = format!("note: longer than {NOTE_BYTES} bytes");
         return Err(Refusal::new(ErrorCode::TooLarge, message));
     }
-    let conversation = site.conversation(tenant, &conversation_id)?;
+    let conversation = context.conversation(tenant, &conversation_id)?;
     let (before, limit) = (Some(seq.saturating_add(1)), CONTEXT_MESSAGES + 1);
     let query = Query::History { before, after: None, limit, notes: false };
-    let page = site.query(conversation, Some(reporter.clone()), query).await?;
+    let page = context.query(conversation, Some(reporter.clone()), query).await?;
     let no_message = || Refusal::new(ErrorCode::NotFound, "no such message, or it was deleted");
     let Answer::History { messages, .. } = page else { return Err(no_message()) };
-    let (last, context) = messages.split_last().ok_or_else(no_message)?;
+    let (last, preceding) = messages.split_last().ok_or_else(no_message)?;
     let message = last.event.message().filter(|it| it.seq == seq && !it.is_deleted());
     let message = message.ok_or_else(no_message)?;
 
-    // After an edit it is another message, and may be reported again.
+    // An edited message counts as a different message and may be reported again.
     let edited_ms = message.revision.as_ref().map_or(0, |revision| revision.ts_ms);
     let (name, mut ts_ms) = (format!("{conversation}/{seq}/{edited_ms}"), 0);
-    let count = |recent: Option<Recent>| {
+    let count = |recent: Option<RecentReports>| {
         let mut recent = recent.unwrap_or_default();
         ts_ms = recent.admit(&name, unix_ms(), per_day)?;
         Ok(Some(recent))
     };
-    site.user_table(tenant, user).update(RECENT_KEY, count).await?;
+    context.user_table(tenant, user).update(RECENT_KEY, count).await?;
 
     let by = Some(user.clone());
     let report =
         Report { reporter: by.clone(), ..Report::new(conversation, message, reason, ts_ms) };
-    let evidence = Evidence::new(message, last.ts_ms, context, note);
-    let id = Reports::of(site, tenant).file(&format!("{name}/{user}"), &report, &evidence).await?;
+    let evidence = Evidence::new(message, last.ts_ms, preceding, note);
+    let id =
+        Reports::of(context, tenant).file(&format!("{name}/{user}"), &report, &evidence).await?;
     let (action, detail) = ("report.create".to_owned(), report.detail(&id));
-    audit::append(site, tenant, &audit::Entry { ts_ms, by, action, detail }).await?;
+    audit::append(context, tenant, &audit::Entry { ts_ms, by, action, detail }).await?;
     metrics::counter!("hearth_moderation_reports_total").increment(1);
     Ok(id)
 }
 
-/// The messages that a user has reported within a day, and when; oldest first.
+/// The messages that a user has reported in the last 24 hours, with the time of each report, oldest
+/// first.
 #[derive(Default, Serialize, Deserialize)]
-struct Recent(Vec<(String, u64)>);
+struct RecentReports(Vec<(String, u64)>);
 
-impl Recent {
-    /// The time of the report. A repeated report keeps its time, and with it its id.
+impl RecentReports {
+    /// Applies the daily limit and returns the report's timestamp. A repeated report keeps its
+    /// original timestamp, and therefore its id.
     fn admit(&mut self, message: &str, now_ms: u64, per_day: u8) -> Result<u64, Refusal> {
         self.0.retain(|(_, ts_ms)| now_ms < ts_ms + DAY_MS);
         if let Some((_, ts_ms)) = self.0.iter().find(|(reported, _)| reported == message) {
@@ -92,7 +96,7 @@ impl Recent {
         }
         if self.0.len() >= per_day.into() {
             let retry_after_ms = self.0.first().map(|(_, ts_ms)| ts_ms + DAY_MS - now_ms);
-            let message = format!("a user reports at most {per_day} messages a day");
+            let message = format!("a user may report at most {per_day} messages per day");
             return Err(Refusal { code: ErrorCode::RateLimited, message, retry_after_ms });
         }
         self.0.push((message.to_owned(), now_ms));
@@ -105,8 +109,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_repeated_report_is_free_and_the_limit_ends_after_a_day() {
-        let mut recent = Recent::default();
+    fn a_repeated_report_is_not_counted_and_the_limit_resets_after_a_day() {
+        let mut recent = RecentReports::default();
         assert_eq!(recent.admit("a", 10, 1), Ok(10));
         assert_eq!(recent.admit("a", 20, 1), Ok(10));
         assert_eq!(recent.admit("b", 30, 1).unwrap_err().retry_after_ms, Some(DAY_MS - 20));

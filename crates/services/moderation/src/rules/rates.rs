@@ -1,24 +1,26 @@
-//! Counts a sender's messages in a conversation by their times in the log. So a consumer that
-//! catches up sees no flood where there was none.
+//! Counts a sender's messages in a conversation by their timestamps in the log, so that a consumer
+//! that is catching up does not detect a false flood.
 
 use lru::LruCache;
 use wire::{ConversationId, UserId};
 
-/// The highest count that a rule may name.
+/// The highest message count that a rule may specify.
 pub(super) const MESSAGES_MAX: usize = 100;
-/// Senders of one shard. When full, the sender who was silent longest starts from zero.
+/// Maximum number of senders tracked per shard. The least recently active sender is evicted and
+/// starts again from zero.
 const SENDERS_MAX: usize = 4_096;
 
-/// The times of the last messages of each sender.
+/// The timestamps of each sender's most recent messages.
 pub(crate) struct RecentSends(LruCache<(ConversationId, UserId), Vec<u64>>);
 
 impl RecentSends {
     pub(crate) fn new() -> Self {
-        // A cache with a capacity would allocate it at once, in every shard.
+        // A bounded cache would allocate its full capacity up front, in every shard.
         Self(LruCache::unbounded())
     }
 
-    /// Notes a message, in log order. Returns the times of the sender's messages before it.
+    /// Records a message and returns the timestamps of the sender's earlier messages. Must be
+    /// called in log order.
     pub(crate) fn note(&mut self, id: ConversationId, sender: &UserId, ts_ms: u64) -> Vec<u64> {
         let times = self.0.get_or_insert_mut((id, sender.clone()), Vec::new);
         let earlier = times.clone();
@@ -33,7 +35,7 @@ impl RecentSends {
     }
 }
 
-/// How many of these times lie in the window that ends at `ts_ms`.
+/// Returns the number of timestamps within the window that ends at `ts_ms`.
 pub(super) fn within(earlier_ms: &[u64], ts_ms: u64, window_ms: u64) -> usize {
     earlier_ms.iter().filter(|earlier| ts_ms.saturating_sub(**earlier) < window_ms).count()
 }
@@ -43,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn senders_are_counted_apart_and_within_bounds() {
+    fn senders_are_counted_separately_with_bounded_memory() {
         let id = "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6".parse().unwrap();
         let (mut sends, ann) = (RecentSends::new(), UserId::new("ann").unwrap());
         for ts_ms in 0..150 {

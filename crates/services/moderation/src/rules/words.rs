@@ -1,4 +1,4 @@
-//! Finds words and phrases, whatever their case, accents, width and punctuation.
+//! Matches words and phrases, ignoring case, accents, character width and punctuation.
 
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
 use unicode_normalization::UnicodeNormalization as _;
@@ -7,7 +7,7 @@ use unicode_normalization::char::is_combining_mark;
 pub(super) struct Words(AhoCorasick);
 
 impl Words {
-    /// A word that ends in `*` stands for all words that begin so.
+    /// Compiles a word list. A word that ends in `*` matches every word with that prefix.
     pub(super) fn new(words: &[String]) -> Result<Self, &'static str> {
         let pattern = |word: &String| {
             let folded = fold(word);
@@ -15,20 +15,22 @@ impl Words {
         };
         let patterns: Vec<String> = words.iter().map(pattern).collect();
         if patterns.is_empty() || patterns.iter().any(|pattern| pattern.trim().is_empty()) {
-            return Err("words: wants at least one, each with a letter or a digit");
+            return Err(
+                "words: requires at least one word, and each must contain a letter or a digit",
+            );
         }
-        // The default may be a DFA, which takes hundreds of bytes for each byte of a pattern.
+        // The default may be a DFA, which needs hundreds of bytes per byte of pattern.
         let kind = Some(AhoCorasickKind::ContiguousNFA);
         AhoCorasick::builder().kind(kind).build(patterns).map(Self).map_err(|_| "words: too many")
     }
 
-    /// `folded` comes from [`fold`].
+    /// Returns whether any of the words occurs in `folded`, which must be the output of [`fold`].
     pub(super) fn occur_in(&self, folded: &str) -> bool {
         self.0.is_match(folded)
     }
 }
 
-/// The words of a text in lower case, with one space before, between and after them.
+/// Normalizes a text to its lower-case words, with one space before, between and after them.
 pub(super) fn fold(text: &str) -> String {
     let mut folded = String::from(" ");
     let end_word = |folded: &mut String| {
@@ -36,7 +38,7 @@ pub(super) fn fold(text: &str) -> String {
             folded.push(' ');
         }
     };
-    // Upper case first: that joins `ß` with `ss`, and the two forms of sigma.
+    // Convert to upper case first, which unifies `ß` with `ss` and the two forms of sigma.
     let letters = text.nfkd().filter(|c| !is_ignored(*c)).nfc().flat_map(char::to_uppercase);
     for c in letters.flat_map(char::to_lowercase) {
         if !c.is_alphanumeric() && !is_combining_mark(c) {
@@ -52,14 +54,16 @@ pub(super) fn fold(text: &str) -> String {
     folded
 }
 
-/// Accents, and characters without a width. The vowel signs of Indic scripts are neither.
+/// Returns `true` for accents and zero-width characters, but not for the vowel signs of Indic
+/// scripts.
 fn is_ignored(c: char) -> bool {
     matches!(c, '\u{ad}' | '\u{300}'..='\u{36f}' | '\u{200b}'..='\u{200f}' | '\u{feff}')
         || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
         || matches!(c, '\u{fe00}'..='\u{fe0f}' | '\u{e0000}'..='\u{e0fff}')
 }
 
-/// Thai, Lao, kana and Han put no spaces between words, so each character counts as one.
+/// Returns `true` for Thai, Lao, kana and Han. These scripts have no spaces between words, so each
+/// character counts as a word.
 fn is_unspaced(c: char) -> bool {
     matches!(c, '\u{e00}'..='\u{eff}' | '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}')
 }
@@ -73,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_is_found_in_disguise() {
+    fn an_obfuscated_word_is_found() {
         for text in ["scam", "a SCAM!", "**scám**", "ｓｃａｍ", "sc\u{200b}am", "这是scam吗"]
         {
             assert!(occurs("scam", text), "{text}");

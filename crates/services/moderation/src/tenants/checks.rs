@@ -1,5 +1,5 @@
-//! Bounds the checks that one tenant has open at a node. Tenants share shards, so a tenant whose
-//! checks hang must not hold a shard's cursor.
+//! Limits the number of concurrent checks per tenant on a node. Tenants share shards, so one
+//! tenant's hanging checks must not block a shard's cursor.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,15 +9,18 @@ use tasks::Tasks;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::timeout;
 
-/// Full: the consumer waits. Full while a check is overdue: further messages pass unchecked.
+/// Maximum number of concurrent checks. At the limit, the consumer waits, unless a check is
+/// overdue, in which case further messages pass unchecked.
 const OPEN_MAX: usize = 2_048;
-/// After this a check is overdue. It goes on, but the cursor passes it, so a crash loses it.
+/// Time after which a check is overdue. It keeps running, but the cursor advances past it, so it is
+/// lost in a crash.
 const OVERDUE_AFTER: Duration = Duration::from_secs(15);
-/// An overdue check is given up after this.
+/// Time after which an overdue check is abandoned.
 const OVERDUE_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// Resolves when the cursor may pass a check; to false when the node stops first.
-pub(crate) type Passed = BoxFuture<'static, bool>;
+/// Resolves to `true` when the cursor may advance past a check, or to `false` if the node stops
+/// first.
+pub(crate) type CheckDone = BoxFuture<'static, bool>;
 
 pub(crate) struct Checks {
     permits: Arc<Semaphore>,
@@ -29,12 +32,12 @@ impl Checks {
         Self { permits: Arc::new(Semaphore::new(OPEN_MAX)), overdue: watch::Sender::new(0) }
     }
 
-    /// Starts a check once there is room. None: the check was shed.
+    /// Starts a check as soon as a permit is available. Returns `None` if the check was shed.
     pub(crate) async fn start<F: Future<Output = ()> + Send + 'static>(
         &self,
         tasks: &Tasks,
         check: F,
-    ) -> Option<Passed> {
+    ) -> Option<CheckDone> {
         let mut overdue = self.overdue.subscribe();
         let permit = tokio::select! {
             biased;
@@ -48,7 +51,7 @@ impl Checks {
         let mut check = Box::pin(check);
         tasks.spawn_until_stop("moderation check", async move {
             let is_done = timeout(OVERDUE_AFTER, &mut check).await.is_ok();
-            // The shard's term may be over.
+            // The receiver is gone if the shard's term has ended.
             _ = pass.send(());
             if !is_done {
                 overdue.send_modify(|count| *count += 1);
@@ -83,7 +86,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn checks_that_hang_hold_the_consumer_once() {
+    async fn hanging_checks_delay_the_consumer_only_once() {
         let (checks, tasks, began) = (Checks::new(), Tasks::new("test"), Instant::now());
         let mut started = Vec::new();
         for _ in 0..3 * OPEN_MAX {
@@ -94,7 +97,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_cursor_does_not_pass_a_check_that_a_stop_cut_short() {
+    async fn the_cursor_does_not_pass_a_check_cancelled_by_shutdown() {
         let (checks, tasks) = (Checks::new(), Tasks::new("test"));
         let passed = checks.start(&tasks, std::future::pending()).await.unwrap();
         tasks.begin_stop();

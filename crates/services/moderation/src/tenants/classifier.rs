@@ -1,13 +1,14 @@
-//! Asks a tenant's HTTP classifier for a message's score. A classifier that fails removes nothing.
+//! Requests a message's score from a tenant's HTTP classifier. It fails open: a classifier failure
+//! removes no message.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::Request;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
-use service::{Chosen, Site};
+use service::{Chosen, ServiceContext};
 use tasks::Backoff;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -17,9 +18,11 @@ use crate::rules::Classifier;
 
 const REQUESTS_MAX: usize = 64;
 const TRIES: usize = 3;
-/// For one message, with its wait for a turn and its retries. No check becomes overdue by it.
+/// Timeout for one message, including the wait for a permit and all retries. Short enough that the
+/// check does not become overdue.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// After so many messages in a row without a score, the classifier is left alone for [`PAUSE`].
+/// After this many consecutive messages without a score, no requests are sent to the classifier for
+/// [`PAUSE`].
 const FAILURES_MAX: u32 = 16;
 const PAUSE: Duration = Duration::from_secs(60);
 
@@ -44,10 +47,10 @@ impl ClassifierClient {
         Self { requests: Semaphore::new(REQUESTS_MAX), failures: Mutex::default() }
     }
 
-    /// None: it gave no score.
+    /// Returns the message's score, or `None` if the classifier did not provide one.
     pub(crate) async fn score(
         &self,
-        site: &Site,
+        context: &ServiceContext,
         tenant: &TenantId,
         classifier: &Classifier,
         body: Bytes,
@@ -59,7 +62,8 @@ impl ClassifierClient {
             let _permit = self.requests.acquire().await.ok()?;
             let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(1));
             for _ in 0..TRIES {
-                if let Some(score) = ask(site, tenant, classifier, body.clone()).await {
+                if let Some(score) = request_score(context, tenant, classifier, body.clone()).await
+                {
                     return Some(score);
                 }
                 backoff.pause().await;
@@ -68,18 +72,18 @@ impl ClassifierClient {
         };
         let score = timeout(TIMEOUT, Box::pin(tries)).await.ok().flatten();
         if self.failures().note(score.is_some(), Instant::now()) == FAILURES_MAX {
-            tracing::warn!(%tenant, "the classifier gives no scores, messages pass without it");
+            tracing::warn!(%tenant, "the classifier is failing, messages are not being classified");
         }
         score
     }
 
     fn failures(&self) -> MutexGuard<'_, Failures> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+        self.failures.lock()
     }
 }
 
 impl Failures {
-    /// Whether a request may go. After a pause one message probes the classifier.
+    /// Returns whether a request may be sent. After each pause, one message probes the classifier.
     fn admit(&mut self, now: Instant) -> bool {
         if self.in_a_row < FAILURES_MAX {
             return true;
@@ -91,7 +95,7 @@ impl Failures {
         is_due
     }
 
-    /// Returns the failures in a row.
+    /// Records an outcome and returns the number of consecutive failures.
     fn note(&mut self, has_score: bool, now: Instant) -> u32 {
         self.in_a_row = if has_score { 0 } else { self.in_a_row.saturating_add(1) };
         self.last = Some(now);
@@ -99,13 +103,18 @@ impl Failures {
     }
 }
 
-async fn ask(site: &Site, tenant: &TenantId, classifier: &Classifier, body: Bytes) -> Option<f64> {
+async fn request_score(
+    context: &ServiceContext,
+    tenant: &TenantId,
+    classifier: &Classifier,
+    body: Bytes,
+) -> Option<f64> {
     let mut request = Request::post(&classifier.uri).header(CONTENT_TYPE, "application/json");
     if let Some(authorization) = &classifier.authorization {
         request = request.header(AUTHORIZATION, authorization);
     }
-    let (zone, request) = (site.world.tenancy(tenant)?.zone, request.body(body).ok()?);
-    let response = site.egress.send(zone, Chosen::ByUser, request).await.ok()?;
+    let (zone, request) = (context.world.tenancy(tenant)?.zone, request.body(body).ok()?);
+    let response = context.egress.send(zone, Chosen::ByUser, request).await.ok()?;
     let Score { score } = serde_json::from_slice(response.body()).ok()?;
     response.status().is_success().then_some(score)
 }
@@ -115,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dead_classifier_gets_one_probe_after_each_pause() {
+    fn a_failing_classifier_gets_one_probe_after_each_pause() {
         let (mut failures, now) = (Failures::default(), Instant::now());
         for _ in 0..FAILURES_MAX {
             assert!(failures.admit(now));

@@ -1,11 +1,11 @@
-//! The Apple Push Notification service, with token authentication.
+//! The Apple Push Notification service, with token-based authentication.
 
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use http::{Request, Response};
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use service::Chosen;
@@ -19,7 +19,8 @@ use crate::config::ApnsConfig;
 use crate::notification::{Kind, Notification, TTL_S};
 use crate::registration::Environment;
 
-/// Apple refuses a new token before 20 minutes, and an old one after 60.
+/// Time for which a provider token is reused. Apple rejects a token that is renewed within 20
+/// minutes or is older than 60.
 const TOKEN_USE_S: u64 = 40 * 60;
 
 pub(crate) struct Apns {
@@ -27,7 +28,7 @@ pub(crate) struct Apns {
     key_id: String,
     team_id: String,
     url: Option<String>,
-    /// With the time of its signature.
+    /// The cached `authorization` header and the time at which it was signed.
     authorization: Mutex<(u64, String)>,
 }
 
@@ -65,7 +66,8 @@ impl Apns {
                 });
                 ("alert", "10", aps)
             }
-            // A background push may have nothing else in `aps`. The app sets the badge.
+            // A background push must not have other keys in `aps`, so the app sets the badge
+            // itself.
             Kind::Clear => ("background", "5", json!({"content-available": 1})),
         };
         payload["aps"] = aps;
@@ -82,7 +84,7 @@ impl Apns {
     }
 
     fn authorization(&self, now_s: u64) -> String {
-        let mut cached = self.authorization.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.authorization.lock();
         if now_s.abs_diff(cached.0) >= TOKEN_USE_S {
             let claims = json!({"iss": self.team_id, "iat": now_s});
             *cached = (now_s, format!("bearer {}", self.key.sign(Some(&self.key_id), &claims)));
@@ -91,14 +93,15 @@ impl Apns {
     }
 }
 
-/// A UUID that all attempts of one push share.
+/// Returns a UUID that is the same for all attempts of one push.
 fn id(token: &str, Notification { kind, tag, seq, .. }: &Notification) -> String {
     let name = json!([token, kind, tag, seq]).to_string();
     let hex = HEXLOWER.encode(digest(&SHA256, name.as_bytes()).as_ref());
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..32]].join("-")
 }
 
-/// `BadDeviceToken` removes nothing: it is also the answer of the wrong environment.
+/// Interprets the response. `BadDeviceToken` does not remove the registration, because it is also
+/// returned for the wrong environment.
 fn outcome(response: &Response<Bytes>) -> Outcome {
     if response.status() != 410 {
         return by_status(response);

@@ -9,7 +9,7 @@ use wire::ZoneId;
 
 use super::outcome::Failure;
 
-/// How long requests wait for the first one to a host.
+/// Maximum time for which other requests wait for the first request to a host.
 const WARM_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends requests under the egress rules of one zone.
@@ -17,7 +17,7 @@ const WARM_UP_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Client<'a> {
     pub(crate) egress: &'a Egress,
     pub(crate) zone: ZoneId,
-    /// Hosts that were asked so recently that the pool should have a connection.
+    /// Hosts that were contacted recently enough that the pool should have a connection.
     pub(crate) warm: &'a Cache<String, ()>,
 }
 
@@ -31,15 +31,15 @@ impl Client<'_> {
         let request = head.body(body.into()).map_err(|_| Failure::Rejected)?;
         let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
         let mut exchange = Box::pin(maybe_done(self.egress.send(self.zone, chosen, request)));
-        // The pool learns of HTTP/2 from a handshake. Until then each request of a burst would open
-        // its own connection, so the first one goes alone.
+        // The pool discovers HTTP/2 support only from a handshake. Until then, each request in a
+        // burst would open its own connection, so the first request is sent alone.
         let first = self.warm.get(host, async {
             exchange.as_mut().await;
             Ok(())
         });
         let _ = tokio::time::timeout(WARM_UP_TIMEOUT, first).await;
         exchange.as_mut().await;
-        let answer = exchange.as_mut().take_output().expect("it has just finished");
+        let answer = exchange.as_mut().take_output().expect("the future has just completed");
         answer.map_err(|error| match error {
             EgressError::Refused(_) => Failure::Forbidden,
             EgressError::Failed(_) => Failure::Unavailable { retry_after: None },
@@ -47,12 +47,12 @@ impl Client<'_> {
     }
 }
 
-/// Checks a server's URL from the config. The result has no trailing slash.
+/// Validates a server URL from the configuration and removes any trailing slash.
 pub(super) fn base_url(url: &str) -> Result<String, String> {
     let is_absolute = url.parse::<Uri>().is_ok_and(|uri| uri.scheme().is_some());
     if is_absolute {
         Ok(url.trim_end_matches('/').to_owned())
     } else {
-        Err(format!("{url} is no URL"))
+        Err(format!("{url} is not a valid URL"))
     }
 }

@@ -1,4 +1,4 @@
-//! Encrypts a Web Push payload for one browser: RFC 8291, as one record of RFC 8188.
+//! Encrypts a Web Push payload for one browser according to RFC 8291, as a single RFC 8188 record.
 
 use ring::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::agreement::{ECDH_P256, EphemeralPrivateKey, UnparsedPublicKey, agree_ephemeral};
@@ -10,7 +10,7 @@ const RECORD_BYTES: u32 = 4_096;
 const PUBLIC_KEY_BYTES: u8 = 65;
 const LAST_RECORD: u8 = 2;
 
-/// Fails when `browser_key` is no point of the curve.
+/// Encrypts `clear`. Fails if `browser_key` is not a point on the curve.
 pub(super) fn seal(browser_key: &[u8], auth: &[u8], clear: &[u8]) -> Result<Vec<u8>, Unspecified> {
     let random = SystemRandom::new();
     let private = EphemeralPrivateKey::generate(&ECDH_P256, &random)?;

@@ -23,14 +23,14 @@ const SCOPE: &str = "https://www.googleapis.com/auth/firebase.messaging";
 const GRANT_TYPE: &str = "urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer";
 const TOKEN_LIFE_S: u64 = 60 * 60;
 const RENEW_BEFORE_S: u64 = 5 * 60;
-/// After a failure to get a token, pushes fail so long without a request.
+/// After a failed token request, pushes fail immediately for this long without a new request.
 const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 
 pub(crate) struct Fcm {
     account: Account,
     key: Rs256,
     send_url: String,
-    /// The last answer of the token endpoint, and until when it counts.
+    /// The last result from the token endpoint and its expiry time.
     access: Mutex<Option<(Instant, Result<String, Failure>)>>,
 }
 
@@ -53,9 +53,9 @@ impl Fcm {
     pub(crate) fn load(config: &FcmConfig, dir: &Path) -> Result<Self, String> {
         let file = dir.join(&config.service_account_file);
         let text = std::fs::read(&file).map_err(|error| format!("{}: {error}", file.display()))?;
-        let mistake = || format!("{} is no key of a service account", file.display());
-        let account: Account = serde_json::from_slice(&text).map_err(|_| mistake())?;
-        let key = Rs256::from_pem(&account.private_key).ok_or_else(mistake)?;
+        let invalid_key = || format!("{} is not a service account key", file.display());
+        let account: Account = serde_json::from_slice(&text).map_err(|_| invalid_key())?;
+        let key = Rs256::from_pem(&account.private_key).ok_or_else(invalid_key)?;
         let url = base_url(config.url.as_deref().unwrap_or("https://fcm.googleapis.com"))?;
         let send_url = format!("{url}/v1/projects/{}/messages:send", account.project_id);
         Ok(Self { account, key, send_url, access: Mutex::default() })
@@ -89,9 +89,9 @@ impl Fcm {
                 let lasts_s = expires_in.min(TOKEN_LIFE_S).saturating_sub(RENEW_BEFORE_S);
                 (Duration::from_secs(lasts_s), Ok(access_token))
             }
-            // The rule of one zone must not fail the pushes of another.
+            // Not cached: one zone's egress rule must not fail the pushes of another zone.
             Err(Failure::Forbidden) => return Err(Failure::Forbidden),
-            // OAuth answers a bad key with 400.
+            // The OAuth endpoint responds to an invalid key with 400.
             Err(Failure::Rejected) => (FAILURE_PAUSE, Err(Failure::Unauthorized)),
             Err(failure) => (FAILURE_PAUSE, Err(failure)),
         };
@@ -121,7 +121,7 @@ impl Fcm {
 
 fn message(token: &str, notification: &Notification) -> Value {
     let mut data = json!(notification.limited_to(PushPreview::None));
-    // FCM takes only strings there.
+    // FCM accepts only string values in `data`.
     for value in data.as_object_mut().into_iter().flat_map(|fields| fields.values_mut()) {
         if value.is_number() {
             *value = value.to_string().into();
@@ -134,7 +134,8 @@ fn message(token: &str, notification: &Notification) -> Value {
             "data": data,
             "notification": notification.alert(),
             "android": {
-                // A device has only four collapse keys. The tag keeps conversations apart.
+                // FCM allows only four collapse keys per device, so the tag distinguishes
+                // conversations instead.
                 "collapse_key": "hearth",
                 "priority": "high",
                 "ttl": ttl,
@@ -147,7 +148,8 @@ fn message(token: &str, notification: &Notification) -> Value {
     }
 }
 
-/// The status alone removes nothing: a wrong project or permission gives 404 and 403 too.
+/// Interprets the response. The status alone never removes a registration, because a wrong project
+/// or permission also results in 404 or 403.
 fn outcome(response: &Response<Bytes>) -> Outcome {
     by_status(response).map_err(|failure| {
         let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();

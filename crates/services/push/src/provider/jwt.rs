@@ -1,4 +1,5 @@
-//! Signs the tokens that the providers ask for (RFC 7515). It verifies none.
+//! Signs the JSON Web Tokens that the providers require (RFC 7515). This module never verifies
+//! tokens.
 
 use std::path::Path;
 
@@ -12,7 +13,7 @@ use rustls_pki_types::PrivatePkcs8KeyDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
 
-const HAS_RANDOMNESS: &str = "the system has random numbers";
+const HAS_RANDOMNESS: &str = "the system's random number generator is available";
 
 pub(super) struct Es256(EcdsaKeyPair);
 
@@ -31,11 +32,12 @@ impl Es256 {
     pub(super) fn load(file: &Path) -> Result<Self, String> {
         let pem = std::fs::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
         let der = PrivatePkcs8KeyDer::from_pem_slice(&pem).ok();
-        der.and_then(|der| Self::from_pkcs8(der.secret_pkcs8_der()))
-            .ok_or_else(|| format!("{} holds no P-256 key in PKCS #8", file.display()))
+        der.and_then(|der| Self::from_pkcs8(der.secret_pkcs8_der())).ok_or_else(|| {
+            format!("{} does not contain a P-256 key in PKCS #8 format", file.display())
+        })
     }
 
-    /// The uncompressed point, in base64url.
+    /// Returns the public key as an uncompressed point in base64url.
     pub(super) fn public_key(&self) -> String {
         BASE64URL_NOPAD.encode(self.0.public_key().as_ref())
     }

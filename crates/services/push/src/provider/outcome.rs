@@ -3,20 +3,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Response;
 
-/// Why a provider did not take a push.
+/// The reason why a provider did not accept a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// The address is dead: since this time, if the provider says it.
+    /// The address is no longer valid. `since_ms` is the time at which it became invalid, if the
+    /// provider reports it.
     Gone { since_ms: Option<u64> },
-    /// The push may have arrived. Another attempt may succeed.
+    /// A temporary failure. The push may have arrived, and a retry may succeed.
     Unavailable { retry_after: Option<Duration> },
-    /// The provider refuses our credentials. That says nothing about the address.
+    /// The provider rejected our credentials. The address may still be valid.
     Unauthorized,
-    /// The provider will never take this request.
+    /// The provider rejected this request permanently.
     Rejected,
     /// The egress rules forbid the host. Nothing was sent.
     Forbidden,
-    /// The config has no credentials for the provider. Nothing was sent.
+    /// No credentials are configured for the provider. Nothing was sent.
     Unconfigured,
 }
 
@@ -35,7 +36,7 @@ impl Failure {
     }
 }
 
-/// The meaning that a status has at all providers.
+/// Interprets the status codes that have the same meaning for all providers.
 pub(super) fn by_status(response: &Response<Bytes>) -> Outcome {
     match response.status().as_u16() {
         200..=299 => Ok(()),

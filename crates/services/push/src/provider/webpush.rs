@@ -2,11 +2,11 @@
 
 use std::num::NonZeroUsize;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
 use data_encoding::BASE64;
 use http::{Request, Uri};
 use lru::LruCache;
+use parking_lot::Mutex;
 use serde_json::json;
 use service::Chosen;
 use tasks::clock::unix_time;
@@ -19,14 +19,14 @@ use crate::notification::{Notification, TTL_S};
 use crate::registration::Subscription;
 
 const TOKEN_LIFE_S: u64 = 12 * 60 * 60;
-/// Apple asks for at most one new token an hour.
+/// Time for which a token is reused. Apple requires at most one new token per hour.
 const TOKEN_USE_S: u64 = 6 * 60 * 60;
-const ORIGINS_CACHED: NonZeroUsize = NonZeroUsize::new(32).expect("not zero");
+const ORIGINS_CACHED: NonZeroUsize = NonZeroUsize::new(32).expect("the value is non-zero");
 
 pub(crate) struct WebPush {
     key: Es256,
     subject: Option<String>,
-    /// By origin and period of use.
+    /// Cached `authorization` headers, by origin and period of use.
     authorizations: Mutex<LruCache<(String, u64), String>>,
 }
 
@@ -35,7 +35,7 @@ impl WebPush {
         Ok(Self::new(Es256::load(key_file)?, subject))
     }
 
-    /// A new private key, as a table stores it.
+    /// Generates a private key in the format that is stored in a table.
     pub(crate) fn generate_key() -> String {
         BASE64.encode(&Es256::generate_pkcs8())
     }
@@ -86,12 +86,13 @@ impl WebPush {
             }
             format!("vapid t={}, k={}", self.key.sign(None, &claims), self.public_key())
         };
-        let mut cached = self.authorizations.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.authorizations.lock();
         cached.get_or_insert((origin.to_owned(), now_s / TOKEN_USE_S), sign).clone()
     }
 }
 
-/// RFC 6454, section 6.1: lower case, and without the scheme's default port.
+/// Returns the endpoint's origin (RFC 6454, section 6.1): lower case and without the scheme's
+/// default port.
 fn origin(endpoint: &str) -> Option<String> {
     let uri: Uri = endpoint.parse().ok()?;
     let (scheme, host) = (uri.scheme_str()?, uri.host()?.to_ascii_lowercase());

@@ -1,11 +1,12 @@
-//! The folder of one index: made at the first commit, and open only while it is used. All of this
-//! blocks.
+//! The directory of one index. It is created by the first commit and kept open only while in use.
+//! All functions in this module block.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tantivy::directory::error::{OpenDirectoryError, OpenReadError};
 use tantivy::{Index, IndexReader, IndexSettings, ReloadPolicy, TantivyError};
 use tokio::sync::Semaphore;
@@ -17,19 +18,20 @@ use crate::engine::{EngineError, unavailable};
 pub(super) struct Folder {
     path: PathBuf,
     state: Arc<Mutex<State>>,
-    /// One permit a processor. Further searches wait without a thread.
+    /// One permit per processor. Further searches wait without occupying a thread.
     pub(super) searches: Arc<Semaphore>,
 }
 
 #[derive(Default)]
 struct State {
-    /// Once true, a missing folder is damage. Made anew, it would get cursors without their documents.
+    /// Once this is `true`, a missing directory counts as damage. A recreated one would receive
+    /// cursors without their documents.
     exists: bool,
     reader: Option<IndexReader>,
 }
 
 impl Folder {
-    /// Verifies every file, and returns the checkpoint. Leaves nothing open.
+    /// Verifies every file and returns the checkpoint. Leaves no files open.
     pub(super) fn check(path: PathBuf) -> Result<(Self, Option<String>), EngineError> {
         let exists = path.try_exists().map_err(unavailable)?;
         let state = Arc::new(Mutex::new(State { exists, reader: None }));
@@ -41,17 +43,17 @@ impl Folder {
         let damaged = |why: &str| EngineError::Damaged(why.to_owned());
         let index = Index::open_in_dir(&folder.path)?;
         if index.schema() != FIELDS.schema {
-            return Err(damaged("another version wrote it"));
+            return Err(damaged("it was written by an incompatible version"));
         }
         if !index.validate_checksum()?.is_empty() {
-            return Err(damaged("a checksum is wrong"));
+            return Err(damaged("checksum mismatch"));
         }
         reader_of(&index)?;
         let checkpoint = index.load_metas()?.payload.ok_or_else(|| damaged("it has no commit"))?;
         Ok((folder, Some(checkpoint)))
     }
 
-    /// None before the first commit.
+    /// Returns the index reader, or `None` before the first commit.
     pub(super) fn reader(&self) -> Result<Option<IndexReader>, EngineError> {
         let mut state = self.state();
         if state.exists && state.reader.is_none() {
@@ -60,7 +62,7 @@ impl Folder {
         Ok(state.reader.clone())
     }
 
-    /// For the one writer.
+    /// Opens the index, creating it if necessary. Only the single writer may call this.
     pub(super) fn open_or_create(&self) -> Result<IndexReader, EngineError> {
         if let Some(reader) = self.reader()? {
             return Ok(reader);
@@ -79,16 +81,17 @@ impl Folder {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
-/// Any other policy starts a thread that polls the folder.
+/// Creates a reader that is reloaded manually. Any other policy starts a thread that polls the
+/// directory.
 fn reader_of(index: &Index) -> tantivy::Result<IndexReader> {
     index.reader_builder().reload_policy(ReloadPolicy::Manual).try_into()
 }
 
-/// An error of the operating system, such as a full disk, says nothing against the files.
+/// An operating system error, such as a full disk, does not mean that the files are damaged.
 impl From<TantivyError> for EngineError {
     fn from(error: TantivyError) -> Self {
         match &error {

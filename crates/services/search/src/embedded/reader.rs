@@ -1,4 +1,4 @@
-//! Runs a request on the embedded index.
+//! Runs a search request on the embedded index.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -22,9 +22,9 @@ use crate::query::Clause;
 impl Reader for Folder {
     async fn search(&self, request: Arc<Request>) -> Result<Vec<Rank>, EngineError> {
         let folder = self.clone();
-        let turn = Arc::clone(&self.searches).acquire_owned().await;
+        let permit = Arc::clone(&self.searches).acquire_owned().await;
         blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             let Some(reader) = folder.reader()? else { return Ok(Vec::new()) };
             Ok(highest(&reader.searcher(), &request)?)
         })
@@ -68,7 +68,7 @@ fn highest(searcher: &Searcher, request: &Request) -> tantivy::Result<Vec<Rank>>
     Ok(highest.into_sorted_vec().into_iter().map(|rank| rank.0).collect())
 }
 
-/// The conditions on numbers. As clauses they would be one for each conversation.
+/// Checks the numeric conditions. As query clauses, they would need one clause per conversation.
 fn is_wanted(request: &Request, rank: Rank) -> bool {
     request.after.is_none_or(|after| rank < after)
         && request.sent_ms.contains(&rank.ts_ms)

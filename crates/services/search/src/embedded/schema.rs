@@ -1,4 +1,5 @@
-//! The fields of the embedded index. None is stored: a hit's text comes from the projection.
+//! The fields of the embedded index. No field is stored, because a hit's text is read from the
+//! projection.
 
 use std::sync::LazyLock;
 
@@ -8,7 +9,7 @@ use tantivy::schema::{
 
 pub(super) struct Fields {
     pub(super) schema: Schema,
-    /// Conversation and seq.
+    /// The conversation id and the seq.
     pub(super) key: Field,
     pub(super) version: Field,
     pub(super) tag: Field,

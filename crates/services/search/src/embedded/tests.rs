@@ -22,7 +22,7 @@ async fn fresh() -> (TempDir, Embedded, Opened) {
     (dir, engine, index)
 }
 
-/// Each change is seq, epoch, ver and text.
+/// Commits changes, each given as seq, epoch, ver and text.
 async fn commit(index: &mut Opened, changes: &[(u64, u64, u64, &str)]) -> Result<(), EngineError> {
     let batch = changes.iter().map(|&(seq, epoch, ver, text)| Document {
         conversation: conversation(),
@@ -57,14 +57,14 @@ async fn the_latest_change_wins_across_moves_forks_and_replays() {
     // The new shard of a moved conversation is read before the old one.
     commit(&mut index, &[(1, 2, 7, "new"), (2, 2, 8, ""), (3, 2, 20, "old")]).await.unwrap();
     commit(&mut index, &[(1, 1, 2, "old"), (2, 1, 3, "old"), (1, 2, 7, "new")]).await.unwrap();
-    // A fork gives seq 3 to another message, at a lower ver.
+    // A fork reassigns seq 3 to another message, with a lower ver.
     commit(&mut index, &[(3, 3, 9, "new"), (4, 3, 11, "new"), (4, 3, 10, "old")]).await.unwrap();
     assert_eq!(seqs(&index, "new").await, [4, 3, 1]);
     assert!(seqs(&index, "old").await.is_empty());
 }
 
 #[tokio::test]
-async fn nothing_is_made_before_a_commit_and_a_dropped_writer_frees_its_lock() {
+async fn nothing_is_created_before_a_commit_and_a_dropped_writer_releases_its_lock() {
     let (_dir, engine, mut first) = fresh().await;
     assert!(
         seqs(&first, "lamp").await.is_empty() && engine.generations().await.unwrap().is_empty()
@@ -79,7 +79,7 @@ async fn nothing_is_made_before_a_commit_and_a_dropped_writer_frees_its_lock() {
 }
 
 #[tokio::test]
-async fn a_changed_cut_or_missing_file_is_damage() {
+async fn a_modified_truncated_or_missing_file_is_reported_as_damage() {
     let (dir, engine, mut index) = fresh().await;
     commit(&mut index, &[(1, 1, 1, "lamp")]).await.unwrap();
     index.writer.release().await.unwrap();
@@ -99,7 +99,7 @@ async fn a_changed_cut_or_missing_file_is_damage() {
 }
 
 #[tokio::test]
-async fn a_purge_takes_deleted_words_out_of_the_segments() {
+async fn a_purge_removes_deleted_words_from_the_segments() {
     let (dir, _, mut index) = fresh().await;
     let holders = || {
         let index = tantivy::Index::open_in_dir(dir.path().join("0")).unwrap();

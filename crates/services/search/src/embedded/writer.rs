@@ -16,7 +16,7 @@ use crate::words::Terms;
 
 pub(super) struct FolderWriter {
     folder: Folder,
-    /// Three threads and the folder's lock.
+    /// The tantivy writer. While open, it holds three threads and the directory's lock.
     open: Option<IndexWriter>,
 }
 
@@ -25,7 +25,8 @@ impl FolderWriter {
         Self { folder, open: None }
     }
 
-    /// The blocking thread owns the writer meanwhile, and drops it if the node has gone.
+    /// Runs `work` on a blocking thread. That thread owns the writer while it runs, and drops it if
+    /// the node has stopped.
     async fn with<T: Send + 'static>(
         &mut self,
         work: impl FnOnce(&mut IndexWriter, &IndexReader) -> tantivy::Result<T> + Send + 'static,
@@ -47,7 +48,7 @@ impl FolderWriter {
     }
 }
 
-/// A disk that has failed can only be checked when no file on it is open.
+/// Closes the index, because a failed disk can be checked only when no file on it is open.
 impl Drop for FolderWriter {
     fn drop(&mut self) {
         self.folder.close();
@@ -86,7 +87,8 @@ impl Writer for FolderWriter {
         blocking(move || {
             if let Some(writer) = open {
                 writer.garbage_collect_files().wait()?;
-                // Dropping it would abandon its merges, and segments would pile up.
+                // Simply dropping the writer would abandon its merges, and segments would
+                // accumulate.
                 writer.wait_merging_threads()?;
             }
             folder.close();

@@ -1,4 +1,5 @@
-//! The JSON that OpenSearch is sent. Hearth splits and stems the words, so no plugin is needed.
+//! The JSON bodies of OpenSearch requests. Hearth splits and stems words itself, so no plugin is
+//! needed.
 
 use serde_json::{Value, json};
 
@@ -8,8 +9,9 @@ use crate::engine::{Order, Request};
 use crate::query::Clause;
 use crate::words::Terms;
 
-/// Conversations that get a clause for their first seq: a query has at most 1,024 clauses. Earlier
-/// messages of the others are dropped when hits are verified.
+/// Maximum number of conversations that get a clause for their first readable seq, since a query
+/// may have at most 1,024 clauses. Earlier messages of the other conversations are dropped when
+/// hits are verified.
 const BOUNDED_MAX: usize = 200;
 
 pub(super) fn index(cluster: &Cluster, alias: &str) -> Value {
@@ -35,7 +37,7 @@ pub(super) fn index(cluster: &Cluster, alias: &str) -> Value {
     })
 }
 
-/// Two lines of a bulk request.
+/// Returns the two lines that index a document in a bulk request.
 pub(super) fn bulk(document: &Document) -> String {
     let Document { conversation, seq, version, sender, ts_ms, text, language } = document;
     let Terms { words, stems, brevity } = Terms::of(text, *language);

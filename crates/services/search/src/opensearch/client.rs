@@ -1,10 +1,10 @@
-//! Requests to a zone's cluster, through the zone's egress rules.
+//! Sends requests to a zone's cluster, subject to the zone's egress rules.
 
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode, Uri};
 use serde_json::Value;
-use service::{Chosen, Egress, Site, StartError};
+use service::{Chosen, Egress, ServiceContext, StartError};
 use wire::ZoneId;
 
 use crate::config::Cluster;
@@ -19,7 +19,11 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(site: &Site, zone: ZoneId, cluster: &Cluster) -> Result<Self, StartError> {
+    pub(super) fn new(
+        context: &ServiceContext,
+        zone: ZoneId,
+        cluster: &Cluster,
+    ) -> Result<Self, StartError> {
         let wrong = |why: String| StartError(format!("search.opensearch: {why}"));
         let url = cluster.url.trim_end_matches('/').to_owned();
         if !url.parse::<Uri>().is_ok_and(|url| matches!(url.scheme_str(), Some("http" | "https"))) {
@@ -27,16 +31,17 @@ impl Client {
         }
         let mut authorization = None;
         if let Some(file) = &cluster.credentials_file {
-            let credentials = std::fs::read(site.config_dir.join(file))
+            let credentials = std::fs::read(context.config_dir.join(file))
                 .map_err(|error| wrong(format!("{}: {error}", file.display())))?;
             let basic = format!("Basic {}", data_encoding::BASE64.encode(credentials.trim_ascii()));
-            let value = HeaderValue::try_from(basic).expect("base64 fits into a header");
+            let value = HeaderValue::try_from(basic).expect("base64 is a valid header value");
             authorization.insert(value).set_sensitive(true);
         }
-        Ok(Self { egress: site.egress.clone(), zone, url, authorization })
+        Ok(Self { egress: context.egress.clone(), zone, url, authorization })
     }
 
-    /// None for 404. An error names its type alone: its reason may quote a message or a query.
+    /// Sends a request. Returns `None` for a 404. An error contains only OpenSearch's error type,
+    /// because the reason may quote a message or a query.
     pub(super) async fn send(
         &self,
         method: Method,
@@ -54,8 +59,9 @@ impl Client {
         let response =
             self.egress.send(self.zone, Chosen::ByOperator, request).await.map_err(unavailable)?;
         let status = response.status();
-        let answer: Value = serde_json::from_slice(response.body())
-            .map_err(|_| unavailable(format!("OpenSearch answers {status} without JSON")))?;
+        let answer: Value = serde_json::from_slice(response.body()).map_err(|_| {
+            unavailable(format!("OpenSearch returned {status} with a non-JSON body"))
+        })?;
         let kind = &answer["error"]["type"];
         // Another node may have created the index first.
         if status.is_success() || kind == "resource_already_exists_exception" {
@@ -63,7 +69,7 @@ impl Client {
         } else if status == StatusCode::NOT_FOUND {
             Ok(None)
         } else {
-            Err(unavailable(format!("OpenSearch answers {status}, {kind}")))
+            Err(unavailable(format!("OpenSearch returned {status}, {kind}")))
         }
     }
 }

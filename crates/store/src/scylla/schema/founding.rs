@@ -1,53 +1,65 @@
-//! What must never change of a zone, kept beside its data: a node whose world file says otherwise
-//! would give the same users other conversations.
+//! The immutable founding parameters of a zone, stored with its data. A node whose world file has
+//! different values would map the same users to different conversations.
 
 use wire::ZoneId;
 
-use super::{Schema, SchemaError, Wrong, keyspaces};
+use super::{Schema, SchemaError, SchemaIssue, keyspaces};
 use crate::scylla::ScyllaOptions;
 
-/// The table, and its one row when the options say what to write.
+/// Returns the statements that create the table and, if the options provide the parameters, insert
+/// its only row.
 pub(super) fn statements(options: &ScyllaOptions, zone: ZoneId, z: &str) -> Vec<String> {
     let table =
         format!("CREATE TABLE IF NOT EXISTS {z}.founding (zone int PRIMARY KEY, says text)");
-    let row = says(options, zone)
-        .map(|says| format!("INSERT INTO {z}.founding (zone, says) VALUES ({}, '{says}')", zone.0));
+    let row = founding_record(options, zone).map(|founding_record| {
+        format!("INSERT INTO {z}.founding (zone, says) VALUES ({}, '{founding_record}')", zone.0)
+    });
     [table].into_iter().chain(row).collect()
 }
 
-fn says(options: &ScyllaOptions, zone: ZoneId) -> Option<&str> {
-    options.founding.iter().find(|(id, _)| *id == zone).map(|(_, says)| says.as_str())
+fn founding_record(options: &ScyllaOptions, zone: ZoneId) -> Option<&str> {
+    options
+        .founding
+        .iter()
+        .find(|(id, _)| *id == zone)
+        .map(|(_, founding_record)| founding_record.as_str())
 }
 
 impl Schema<'_> {
-    /// Whether the zone was founded with what this node believes.
-    pub(super) async fn check_founding(&self, zone: ZoneId) -> Result<Option<Wrong>, SchemaError> {
-        let Some(ours) = says(self.options, zone) else { return Ok(None) };
+    /// Checks that the zone's stored founding parameters match this node's.
+    pub(super) async fn check_founding(
+        &self,
+        zone: ZoneId,
+    ) -> Result<Option<SchemaIssue>, SchemaError> {
+        let Some(ours) = founding_record(self.options, zone) else { return Ok(None) };
         let (_, z) = keyspaces(self.options, zone);
         let question = format!(
             "SELECT table_name FROM system_schema.tables WHERE keyspace_name = '{z}' AND table_name = 'founding'"
         );
         if self.read::<(String,)>(&question).await?.is_empty() {
-            return Ok(Some(Wrong {
-                what: format!("table {z}.founding is not there"),
-                cure: "apply the schema".to_owned(),
+            return Ok(Some(SchemaIssue {
+                what: format!("table {z}.founding does not exist"),
+                hint: "apply the schema".to_owned(),
             }));
         }
         let rows: Vec<(String,)> =
             self.read(&format!("SELECT says FROM {z}.founding WHERE zone = {}", zone.0)).await?;
         Ok(match rows.first() {
             Some((theirs,)) if theirs == ours => None,
-            Some((theirs,)) => Some(Wrong {
+            Some((theirs,)) => Some(SchemaIssue {
                 what: format!(
-                    "zone {} was founded with `{theirs}`, and the world file says `{ours}`",
+                    "zone {} was founded with `{theirs}`, but the world file specifies `{ours}`",
                     zone.0
                 ),
-                cure: "write founding_regions and founding_shards as they were: they hold for ever, or users get other conversations".to_owned(),
+                hint: "restore the original founding_regions and founding_shards: changing them \
+                 would map users to different conversations"
+                    .to_owned(),
             }),
-            None => Some(Wrong {
-                what: format!("{z}.founding does not say what zone {} was founded with", zone.0),
-                cure: format!(
-                    "if its world file is right, INSERT INTO {z}.founding (zone, says) VALUES ({}, '{ours}')",
+            None => Some(SchemaIssue {
+                what: format!("{z}.founding has no founding parameters for zone {}", zone.0),
+                hint: format!(
+                    "if the world file is correct, run INSERT INTO {z}.founding (zone, \
+                     says) VALUES ({}, '{ours}')",
                     zone.0
                 ),
             }),

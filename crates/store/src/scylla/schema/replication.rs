@@ -1,16 +1,17 @@
-//! In which datacenters a keyspace has copies, beside where the configuration wants them.
+//! Compares a keyspace's replication settings with the configuration.
 //!
-//! A cure never gives up a copy: the configuration may be what is wrong.
+//! A suggested fix never removes a replica, because the configuration may be the part that is
+//! wrong.
 
 use std::collections::BTreeMap;
 
 use wire::ZoneId;
 
-use super::{Schema, SchemaError, Wrong, missing, named};
+use super::{Schema, SchemaError, SchemaIssue, missing, named};
 
 const STRATEGY: &str = "org.apache.cassandra.locator.NetworkTopologyStrategy";
 
-/// Copies, by datacenter.
+/// Replication factor by datacenter.
 type Copies = BTreeMap<String, usize>;
 
 impl Schema<'_> {
@@ -18,21 +19,20 @@ impl Schema<'_> {
         &self,
         zone: ZoneId,
         keyspace: &str,
-    ) -> Result<Option<Wrong>, SchemaError> {
+    ) -> Result<Option<SchemaIssue>, SchemaError> {
         let question = format!(
             "SELECT replication FROM system_schema.keyspaces WHERE keyspace_name = '{keyspace}'"
         );
         let found: Vec<(BTreeMap<String, String>,)> = self.read(&question).await?;
         let Some((mut there,)) = found.into_iter().next() else {
-            return Ok(Some(missing(format!("keyspace {keyspace} is not there"))));
+            return Ok(Some(missing(format!("keyspace {keyspace} does not exist"))));
         };
         let keyspace = format!("keyspace {keyspace} of zone {}", zone.0);
         let class = there.remove("class").unwrap_or_default();
         if class != STRATEGY {
-            return Ok(Some(Wrong {
-                what: format!("{keyspace} has copies by {class}"),
-                cure: "it was not made by Hearth: write a [store] prefix that nobody else has"
-                    .into(),
+            return Ok(Some(SchemaIssue {
+                what: format!("{keyspace} uses the replication strategy {class}"),
+                hint: "Hearth did not create this keyspace: set a unique [store] prefix".into(),
             }));
         }
         let there = there
@@ -46,28 +46,30 @@ impl Schema<'_> {
     }
 }
 
-fn difference(keyspace: &str, there: &Copies, wanted: &Copies) -> Option<Wrong> {
+fn difference(keyspace: &str, there: &Copies, wanted: &Copies) -> Option<SchemaIssue> {
     if there == wanted {
         return None;
     }
     let what = format!(
-        "{keyspace} has copies in {{{}}}, and the configuration says {{{}}}",
+        "{keyspace} has copies in {{{}}}, but the configuration specifies {{{}}}",
         list(there),
         list(wanted)
     );
-    let first = "write [store] copies and datacenters, and the zone's regions in the world file, as when it was made";
+    let first = "set [store] copies and datacenters, and the zone's regions in the world file, to the \
+     values the keyspace was created with";
     let gives_up = there.iter().any(|(name, copies)| wanted.get(name).is_none_or(|it| it < copies));
-    let cure = if gives_up {
-        format!("{first}. To give copies up for good, see Copies in docs/operations.md")
+    let hint = if gives_up {
+        format!("{first}. To remove copies permanently, see docs/guides/database.md")
     } else {
         let name = keyspace.split(' ').nth(1).unwrap_or_default();
         format!(
-            "{first}. Or, to have more copies: stop all cores, ALTER KEYSPACE {name} WITH replication = \
-             {{'class': 'NetworkTopologyStrategy', {}}}, repair it fully, and start them",
+            "{first}. Or, to add copies: stop all cores, run ALTER KEYSPACE {name} WITH \
+             replication = {{'class': 'NetworkTopologyStrategy', {}}}, run a full repair, \
+             and restart the cores",
             list(wanted)
         )
     };
-    Some(Wrong { what, cure })
+    Some(SchemaIssue { what, hint })
 }
 
 fn list(copies: &Copies) -> String {
@@ -79,23 +81,23 @@ fn list(copies: &Copies) -> String {
 mod tests {
     use super::*;
 
-    fn cure(there: &[(&str, usize)], wanted: &[(&str, usize)]) -> Option<String> {
+    fn hint(there: &[(&str, usize)], wanted: &[(&str, usize)]) -> Option<String> {
         let copies = |list: &[(&str, usize)]| -> Copies {
             list.iter().map(|(name, copies)| ((*name).to_owned(), *copies)).collect()
         };
         difference("keyspace z_1 of zone 1", &copies(there), &copies(wanted))
-            .map(|wrong| wrong.cure)
+            .map(|wrong| wrong.hint)
     }
 
     #[test]
-    fn no_cure_gives_up_a_copy() {
+    fn a_suggested_fix_never_removes_a_replica() {
         let there = [("dc1", 2), ("dc2", 2)];
-        assert_eq!(cure(&there, &there), None);
+        assert_eq!(hint(&there, &there), None);
         for fewer in [&[("dc1", 2)][..], &[("dc1", 2), ("dc2", 1)], &[("dc1", 2), ("dc3", 2)]] {
-            let cure = cure(&there, fewer).unwrap();
-            assert!(cure.contains("as when it was made") && !cure.contains("ALTER"), "{cure}");
+            let hint = hint(&there, fewer).unwrap();
+            assert!(hint.contains("was created with") && !hint.contains("ALTER"), "{hint}");
         }
-        let more = cure(&there, &[("dc1", 2), ("dc2", 2), ("dc3", 2)]).unwrap();
+        let more = hint(&there, &[("dc1", 2), ("dc2", 2), ("dc3", 2)]).unwrap();
         assert!(more.contains("ALTER KEYSPACE z_1 WITH") && more.contains("'dc3': 2"), "{more}");
     }
 }

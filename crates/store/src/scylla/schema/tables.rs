@@ -2,37 +2,38 @@
 
 use wire::ZoneId;
 
-use super::Wrong;
+use super::SchemaIssue;
 use crate::scylla::ScyllaOptions;
 
 pub(super) struct Table {
     pub(super) conditional: bool,
     pub(super) name: &'static str,
     pub(super) columns: &'static str,
-    /// After which rows are forgotten.
+    /// Default TTL of the rows, in days.
     days: Option<u32>,
     pub(super) with: &'static str,
 }
 
 impl Table {
-    /// The world says it of the log ([`ScyllaOptions::log_kept`]).
+    /// Returns the table's TTL in seconds. The world file sets the TTL of the log
+    /// ([`ScyllaOptions::log_kept`]).
     pub(super) fn seconds_kept(&self, options: &ScyllaOptions, zone: ZoneId) -> Option<u64> {
         let log = options.log_kept.iter().find(|(id, _)| self.name == LOG && *id == zone);
         log.map(|(_, kept)| kept.as_secs()).or(self.days.map(|days| u64::from(days) * 24 * 60 * 60))
     }
 
-    /// `seconds`: after which the table that is there forgets its rows.
+    /// Checks `seconds`, the TTL of the existing table, against the expected TTL.
     pub(super) fn check_kept(
         &self,
         name: &str,
         seconds: u64,
         options: &ScyllaOptions,
         zone: ZoneId,
-    ) -> Option<Wrong> {
+    ) -> Option<SchemaIssue> {
         let wanted = self.seconds_kept(options, zone).unwrap_or(0);
-        (seconds != wanted).then(|| Wrong {
+        (seconds != wanted).then(|| SchemaIssue {
             what: format!("table {name} has default_time_to_live = {seconds}, not {wanted}"),
-            cure: format!("ALTER TABLE {name} WITH default_time_to_live = {wanted}"),
+            hint: format!("ALTER TABLE {name} WITH default_time_to_live = {wanted}"),
         })
     }
 }
@@ -61,18 +62,18 @@ pub(super) const TABLES: &[Table] = &[
             "region int, incarnation uuid, node text, beat bigint, broken boolean, PRIMARY KEY (region, incarnation)",
         )
     },
-    // A row: that region is failed over.
+    // A row means that the region is failed over.
     Table {
         conditional: true,
         ..table("failed_over", "zone int, region int, PRIMARY KEY (zone, region)")
     },
-    // Write time: the epoch.
+    // The write timestamp is the epoch.
     table(
         "shard_fence",
         "home int, class tinyint, grp int, n int, epoch bigint, PRIMARY KEY ((home, class, grp), n)",
     ),
-    // Write time: that of day. A row is only ever written with one content, and whole days are
-    // dropped at once.
+    // The write timestamp is the wall-clock time. A row is only ever written with the same content,
+    // and compaction drops whole days at once.
     Table {
         days: Some(14),
         with: "compaction = {'class': 'TimeWindowCompactionStrategy', 'compaction_window_unit': 'DAYS', \
@@ -83,25 +84,25 @@ pub(super) const TABLES: &[Table] = &[
              PRIMARY KEY ((home, class, n, chunk), slot, epoch)",
         )
     },
-    // Write time: the time that the row says.
+    // The write timestamp is the row's `as_of_ms`.
     table(
         "fresh_as_of",
         "home int, class tinyint, n int, region int, as_of_ms bigint, \
          PRIMARY KEY ((home, class, n), region)",
     ),
-    // From here on the write time is the position.
+    // In the remaining tables, the write timestamp is the log position.
     table(
         "shard_mark",
         "home int, class tinyint, n int, kind tinyint, id text, epoch bigint, slot bigint, \
          PRIMARY KEY ((home, class, n), kind, id)",
     ),
-    // Rows of projections, a table for each shape of partition: each row one cell with a write time
-    // of its own, named by its kind and key.
+    // Projection rows, with one table per partition layout. Each row is one cell with its own write
+    // timestamp, identified by kind and key.
     table(
         "row_by_conversation",
         "conv blob, kind tinyint, key blob, value blob, PRIMARY KEY (conv, kind, key)",
     ),
-    // A page of history is one or two partitions.
+    // A page of history spans one or two partitions.
     table(
         "row_by_bucket",
         "conv blob, bucket int, kind tinyint, key blob, value blob, \

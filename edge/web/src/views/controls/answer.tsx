@@ -2,7 +2,10 @@ import { useEffect, useState } from "preact/hooks";
 import { explain } from "../../model/notices.ts";
 import { t } from "../../text/language.ts";
 
-/** Reads when the view opens. `status` stands in for an answer that is late or has failed. */
+/**
+ * Fetches data when the view mounts. `status` is a placeholder to render while loading or after an
+ * error.
+ */
 export function useAnswer<T>(read: () => Promise<T>) {
   const [{ answer, error }, setState] = useState<{ answer?: T; error?: string }>({});
   const reload = () =>

@@ -1,4 +1,4 @@
-// Initials on a colour that follows from the id, so everyone sees the same one.
+// Initials on a colour derived from the id, so that all users see the same colour.
 
 import { me } from "../../connection/session.ts";
 import type { Row } from "../../model/inbox.ts";

@@ -1,4 +1,4 @@
-// One modal at a time, on the browser's own `<dialog>`: it traps the focus and gives it back.
+// Shows one modal at a time in a native `<dialog>`, which traps the focus and restores it on close.
 
 import { signal } from "@preact/signals";
 import type { ComponentChildren, VNode } from "preact";
@@ -22,7 +22,7 @@ export function close(): void {
 
 interface Props {
   title: string;
-  /** Makes it a popup beside this element, without a heading. */
+  /** Shows the dialog as a popup beside this element, without a heading. */
   anchor?: Element;
   wide?: boolean;
   children: ComponentChildren;
@@ -71,7 +71,7 @@ function place({ style, offsetWidth, offsetHeight }: HTMLElement, anchor: DOMRec
 export interface Action {
   icon: IconName;
   label: string;
-  /** Its letter on the keyboard. */
+  /** The action's keyboard shortcut. */
   key?: string;
   run(anchor: Element): void;
 }
@@ -101,7 +101,7 @@ export function showMenu(title: string, anchor: Element, actions: Action[]): voi
   );
 }
 
-/** Arrow keys among the buttons of a list or a grid. */
+/** Moves the focus between the buttons of a list or a grid with the arrow keys. */
 export function moveFocus(event: KeyboardEvent, columns = 1): void {
   const right = document.dir === "rtl" ? -1 : 1;
   const step = { ArrowDown: columns, ArrowUp: -columns, ArrowRight: right, ArrowLeft: -right }[
@@ -113,7 +113,7 @@ export function moveFocus(event: KeyboardEvent, columns = 1): void {
   buttons.at((buttons.indexOf(event.target as HTMLButtonElement) + step) % buttons.length)?.focus();
 }
 
-/** Asks before something that cannot be undone. */
+/** Shows a confirmation dialog before an action that cannot be undone. */
 export function confirm(action: string, warning: string, run: () => Promise<unknown>): void {
   show(
     <Dialog title={action}>

@@ -1,4 +1,4 @@
-// Forms that wait for their request and show its refusal, and the fields in them.
+// Forms that wait for their request and show its error, and the fields used in them.
 
 import type { ComponentChildren } from "preact";
 import { useId, useState } from "preact/hooks";
@@ -6,7 +6,7 @@ import { explain } from "../../model/notices.ts";
 import { t } from "../../text/language.ts";
 
 interface FormProps {
-  /** The text of the button. */
+  /** The label of the submit button. */
   action: string;
   onSubmit(values: Record<string, string>): Promise<unknown>;
   children?: ComponentChildren;
@@ -92,7 +92,10 @@ export function Select<T extends string>({
   );
 }
 
-/** It moves only when `on` does, so it never shows a setting that the edge has refused. */
+/**
+ * A controlled switch. It follows only `on`, so it never shows a setting that the edge has
+ * rejected.
+ */
 export function Switch({
   label,
   on,

@@ -1,4 +1,4 @@
-// Line icons on a grid of 24, and the button that shows one.
+// Line icons on a 24 by 24 grid, and an icon button.
 
 import type { ComponentProps } from "preact";
 

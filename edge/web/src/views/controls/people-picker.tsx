@@ -1,4 +1,4 @@
-// Finds people among the user's contacts and in the directory. Any typed id can be picked too.
+// Searches the user's contacts and the directory for people. Any typed id can also be selected.
 
 import { useEffect, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
@@ -60,7 +60,9 @@ export function PeoplePicker({ except = [], onPick, ...rest }: Props) {
   );
 }
 
-/** Picks several people inside a form. `all` adds an id that was typed but not yet picked. */
+/**
+ * Selects several people inside a form. `all` includes an id that was typed but not yet selected.
+ */
 export function useChosenPeople(autoFocus = false) {
   const [users, setUsers] = useState<string[]>([]);
   const picker = (

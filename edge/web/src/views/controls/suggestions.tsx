@@ -1,4 +1,4 @@
-// A list of people under a text field, steered from that field's keyboard.
+// A list of suggested people below a text field, controlled with the keyboard from that field.
 
 import { useId, useState } from "preact/hooks";
 import { nameOf } from "../../model/people.ts";
@@ -11,7 +11,7 @@ export function useSuggestions(users: string[], onPick: (user: string) => void) 
   const index = Math.max(0, users.indexOf(marked));
   const current = users[index];
 
-  /** Returns whether the key was for the list. */
+  /** Returns whether the list handled the key. */
   const onKey = (event: KeyboardEvent, picking = ["Enter"]): boolean => {
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
     if (!current || event.isComposing || !(step || picking.includes(event.key))) return false;

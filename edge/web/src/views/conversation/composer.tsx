@@ -1,4 +1,4 @@
-// The field that the user writes in: a new message, a reply or an edit, with completion of mentions.
+// The input field for a new message, a reply or an edit, with autocompletion of mentions.
 
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
@@ -15,10 +15,10 @@ import { Quote } from "../message/quote.tsx";
 import type { Place } from "./pane.tsx";
 import { Attach, Uploads } from "./uploads.tsx";
 
-/** The protocol's limit. */
+/** The protocol's limit on the size of a message body. */
 const BODY_BYTES_MAX = 16_384;
 const SUGGESTIONS_MAX = 6;
-/** On a touch screen, Enter makes a new line, and the keyboard opens only when asked for. */
+/** On a touch screen, Enter inserts a new line, and the field is not focused automatically. */
 const touch = matchMedia("(pointer: coarse)");
 
 export function Composer({ place }: { place: Place }) {
@@ -111,7 +111,7 @@ export function Composer({ place }: { place: Place }) {
   );
 }
 
-/** The message that is being edited or answered. */
+/** Shows the message that is being edited or replied to. */
 function Subject({ place: { conversation, timeline, draft } }: { place: Place }) {
   const { replyTo, editing } = draft.content.value;
   const seq = editing?.seq ?? replyTo;
@@ -129,7 +129,7 @@ function Subject({ place: { conversation, timeline, draft } }: { place: Place })
   );
 }
 
-/** The field grows with its text, and takes the focus for each new subject. */
+/** Resizes the field to fit its text, and focuses it whenever a reply or an edit starts. */
 function useField(text: string, subject?: number) {
   const field = useRef<HTMLTextAreaElement>(null);
   useLayoutEffect(() => {
@@ -153,7 +153,10 @@ function submit(place: Place): void {
   if (timeline.position) inBackground(timeline.jump());
 }
 
-/** The latest speakers come first. A channel shows no members, so there they are all. */
+/**
+ * Returns the users who can be mentioned, most recent senders first. A channel lists no members, so
+ * only senders are available there.
+ */
 function mentionable({ conversation, timeline }: Place): string[] {
   const speakers =
     timeline.window

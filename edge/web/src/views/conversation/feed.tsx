@@ -1,5 +1,5 @@
-// The virtual list of messages. It is a `feed` with one tab stop, and never a live region:
-// rows come and go as the user scrolls, and a screen reader would read them out.
+// The virtualized message list. It has the ARIA role `feed` with one tab stop and is never a live
+// region, because a screen reader would announce the rows that are mounted during scrolling.
 
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Virtualizer } from "virtua";
@@ -12,7 +12,7 @@ import { MessageRow } from "../message/row.tsx";
 import type { Place } from "./pane.tsx";
 import { useScroll } from "./scroll.ts";
 
-/** A row counts as short until it is measured. A larger guess overshoots after a new page. */
+/** Estimated height of an unmeasured row. A larger estimate overshoots after a new page loads. */
 const ROW_PX = 40;
 const STEPS: Record<string, number> = { ArrowUp: -1, PageUp: -1, ArrowDown: 1, PageDown: 1 };
 
@@ -26,7 +26,7 @@ export function Feed({ place, rows }: { place: Place; rows: Row[] }) {
   const found = rows.findIndex(({ key }) => key === currentKey);
   const current = found < 0 ? rows.findLastIndex(({ key }) => !awayAt || key === awayAt) : found;
 
-  // A new row is hidden until the list has measured it, and takes no focus before.
+  // A new row is hidden until the list has measured it, and cannot be focused before then.
   const wantsFocus = useRef(Boolean(target.focus));
   const focusCurrent = () => {
     if (!wantsFocus.current) return;

@@ -1,4 +1,4 @@
-// Messages above, the composer below: the same for a conversation and for a thread.
+// The message list and the composer below it, used for both conversations and threads.
 
 import type { OutboxEntry } from "@hearth/client";
 import { useLayoutEffect, useMemo } from "preact/hooks";
@@ -23,7 +23,7 @@ import { Composer } from "./composer.tsx";
 import { Feed } from "./feed.tsx";
 import { HeldMessages } from "./uploads.tsx";
 
-/** What all parts of one pane work on. */
+/** The state shared by all components of one pane. */
 export interface Place {
   conversation: Conversation;
   timeline: Timeline;
@@ -37,7 +37,7 @@ export function Pane({ conversation, timeline }: Omit<Place, "draft">) {
   );
   useLayoutEffect(() => {
     const save = () => place.draft.save();
-    // On a change of route, before the inbox renders the draft's preview.
+    // Save on a route change, before the inbox renders the draft's preview.
     const unsubscribe = route.subscribe(save);
     const adopt = (event: StorageEvent) => place.draft.adopt(event);
     addEventListener("pagehide", save);
@@ -117,7 +117,10 @@ function Footer({ place }: { place: Place }) {
   );
 }
 
-/** The browser's own prompt comes only after a yes here: a refusal there is for good. */
+/**
+ * Offers notifications. The browser's prompt is shown only after the user accepts here, because
+ * denying that prompt is permanent.
+ */
 function NotificationOffer() {
   if (!shouldOffer.value) return null;
   const answer = (on: boolean) => {
@@ -137,7 +140,7 @@ function NotificationOffer() {
   );
 }
 
-/** A refused operation stays above the composer, where it cannot scroll out of sight. */
+/** Shows a rejected operation above the composer, where it cannot scroll out of view. */
 function Failure({
   place: { draft, timeline, conversation },
   entry,

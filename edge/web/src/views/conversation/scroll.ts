@@ -1,5 +1,6 @@
-// The position of the list. It sticks to the end while the reader is there, and else never moves
-// by itself. Near either end it asks for a page; what comes into view counts as read.
+// Manages the scroll position of the list. It sticks to the end while the reader is there, and
+// otherwise never moves by itself. A page is loaded near either end, and messages that come into
+// view are marked as read.
 
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { VirtualizerHandle } from "virtua";
@@ -15,9 +16,9 @@ const AT_END_PX = 8;
 const ROWS_BELOW = 16;
 const AWAY_PX = 80;
 const PREFETCH_PX = 1_200;
-/** Room above the target of a jump, for context. */
+/** Space left above the target of a jump, to show its context. */
 const CONTEXT_PX = 72;
-/** A message that only flies past is not read. */
+/** Delay before messages are marked as read, so that those that only scroll past are not. */
 const READ_AFTER_MS = 150;
 
 export function useScroll(place: Place, rows: Row[]) {
@@ -28,7 +29,7 @@ export function useScroll(place: Place, rows: Row[]) {
   const [awayAt, setAwayAt] = useState<string>();
   const last = useRef({ rows, offset: 0, sticks: false, scrolls: false, timer: 0 }).current;
 
-  // virtua wants `shift` in the very render that changes the start of the list.
+  // virtua requires `shift` in the same render that changes the start of the list.
   const shift = last.rows[0]?.key !== rows[0]?.key;
   last.rows = rows;
   const below = timeline.loading.value && list.current && !shift ? rowsBelow(list.current) : [];
@@ -46,7 +47,7 @@ export function useScroll(place: Place, rows: Row[]) {
   const checkSoon = () => {
     last.timer ||= window.setTimeout(check, READ_AFTER_MS);
   };
-  // Only moving up leaves the end: rows that grow also move it away.
+  // Only scrolling up detaches from the end, because growing rows also increase the distance to it.
   const onScroll = () => {
     const element = viewport.current;
     if (!element) return;
@@ -97,7 +98,7 @@ export function useScroll(place: Place, rows: Row[]) {
   };
 }
 
-/** Tells the model what the reader sees. */
+/** Reports the visible range to the model. */
 function report(
   { conversation, timeline }: Place,
   rows: Row[],
@@ -121,7 +122,7 @@ function activityOf(viewport: HTMLElement | null, scrolls: boolean) {
   return viewport && scrolls ? "scrolling" : "idle";
 }
 
-/** These are measured while a page is on its way. See `Timeline.activity`. */
+/** Returns the rows to measure in advance while a page is loading. See `Timeline.activity`. */
 function rowsBelow(list: VirtualizerHandle): number[] {
   const first = lastInView(list) + 1;
   return Array.from({ length: ROWS_BELOW }, (_, index) => first + index);

@@ -1,4 +1,4 @@
-// Files on their way: the button, drop and paste that bring them, and their progress.
+// Attaching files by button, drop or paste, and the progress of their uploads.
 
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Draft } from "../../model/draft.ts";
@@ -9,10 +9,10 @@ import { t } from "../../text/language.ts";
 import { excerpt } from "../../text/markdown.tsx";
 import { Icon, IconButton } from "../controls/icon.tsx";
 
-/** Never SVG: opened from its blob URL, it would be a document of this origin. */
+/** Excludes SVG, which would run as a document of this origin if opened from its blob URL. */
 const PREVIEWED = /^image\/(png|jpeg|gif|webp|avif)$/;
 
-/** The button. While it shows, the whole pane takes dropped and pasted files. */
+/** The attach button. While it is mounted, the whole pane accepts dropped and pasted files. */
 export function Attach({ draft }: { draft: Draft }) {
   const input = useRef<HTMLInputElement>(null);
   const [dragging, setDragging] = useState(false);
@@ -31,7 +31,7 @@ export function Attach({ draft }: { draft: Draft }) {
   };
   const onPaste = (event: ClipboardEvent) => {
     const data = event.clipboardData;
-    // An office program adds a picture of the copied text.
+    // Ignore the image that office programs add to copied text.
     if (!data?.files.length || (data.getData("text/html") && data.getData("text/plain"))) return;
     event.preventDefault();
     attach(data.files);

@@ -1,4 +1,4 @@
-// One conversation: its header and pane, and beside them a thread or the details.
+// The view of one conversation: its header and pane, with a thread or the details beside them.
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
@@ -65,7 +65,7 @@ function Header({ conversation, details }: { conversation: Conversation; details
   const row = inbox.row(id);
   const other = row?.counterpart;
   const group = conversation.group.value;
-  // Unasked, the edge tells nothing of a user who is offline.
+  // The edge sends the presence of an offline user only if that user is watched explicitly.
   useEffect(() => watch(other ? [other] : []), [other]);
   const [fact, remark] = other
     ? [seen(other), profile(other)?.status_text]

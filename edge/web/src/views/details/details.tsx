@@ -1,4 +1,5 @@
-// The side panel about a conversation: the user's own settings, its rules, members and home.
+// The details panel of a conversation: the user's own settings, and its rules, members and home
+// region.
 
 import type { ChangeSettings, GroupPayload, PatchConversationSettings } from "@hearth/client";
 import { http } from "../../connection/session.ts";

@@ -1,4 +1,4 @@
-// The members of a group, and what the user's role lets them do about each.
+// The members of a group, and the actions that the user's role allows on each.
 
 import type { ChangeMembers, GroupPayload, MemberPayload, Role } from "@hearth/client";
 import { useEffect, useState } from "preact/hooks";
@@ -126,7 +126,10 @@ function actionsOn(
   return actions;
 }
 
-/** A channel lists nobody, so its roles and removals go by name too. */
+/**
+ * Adds members. A channel has no member list, so role changes and removals are also made here by
+ * name.
+ */
 function ChangePeople({ conversation, group }: Props) {
   const people = useChosenPeople(true);
   const channel = group.kind === "channel";

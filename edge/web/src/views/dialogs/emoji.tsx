@@ -1,4 +1,4 @@
-// The common emoji. The field below them takes any other, from the system's own picker.
+// A picker for common emoji. The field below it accepts any other emoji from the system's picker.
 
 import { t } from "../../text/language.ts";
 import { close, Dialog, moveFocus, show } from "../controls/dialog.tsx";

@@ -1,4 +1,4 @@
-// Programs that speak and listen: a conversation's webhooks, or the tenant's bots and webhooks.
+// Manages integrations: a conversation's webhooks, or the tenant's bots and webhooks.
 
 import type { Subscription, WebhookEvent } from "@hearth/client";
 import type { ComponentChildren } from "preact";
@@ -133,10 +133,10 @@ function Health({ subscription_id: id, state }: Subscription) {
 
 interface Props {
   hint: string;
-  /** Of the secret. */
+  /** The label of the secret. */
   label: string;
   list(): Promise<Item[]>;
-  /** Gives the secret, which the mesh shows only once. */
+  /** Creates an item and returns its secret, which the server reveals only once. */
   create(values: Record<string, string>): Promise<string | undefined>;
   children: ComponentChildren;
 }

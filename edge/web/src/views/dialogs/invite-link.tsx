@@ -1,4 +1,4 @@
-// Makes an invite link and shows it once: the group keeps only its hash.
+// Creates an invite link and shows it once, because the group stores only its hash.
 
 import { useState } from "preact/hooks";
 import { http, state } from "../../connection/session.ts";
@@ -45,7 +45,7 @@ export function InviteLink({ conversation: { id, moderates } }: { conversation: 
 }
 
 function Link({ code }: { code: string }) {
-  // The page's own edge may be dead.
+  // Prefer the connected edge, because the edge that served the page may be down.
   const url = `${state.value.edge ?? location.origin}/${paths.invite(code)}`;
   const revoke = () => attempt(http.delete("/v1/invites/{code}", { path: { code } }).then(close));
   return (

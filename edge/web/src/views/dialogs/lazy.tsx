@@ -1,4 +1,4 @@
-// Dialogs that few visits need. Their code loads when they open.
+// Rarely used dialogs, whose code is loaded when they open.
 
 import { attempt } from "../../model/notices.ts";
 import { show } from "../controls/dialog.tsx";
@@ -11,7 +11,7 @@ export function showReports(): void {
   attempt(import("./moderation.tsx").then(({ Moderation }) => show(<Moderation />)));
 }
 
-/** Without a conversation: those of the whole tenant. */
+/** Shows a conversation's webhooks, or those of the whole tenant if no conversation is given. */
 export function showHooks(conversation?: string): void {
   attempt(import("./hooks.tsx").then(({ Hooks }) => show(<Hooks id={conversation} />)));
 }

@@ -34,7 +34,7 @@ export function Moderation() {
   );
 }
 
-/** One page of reports, and on request the next. */
+/** One page of reports, with a button that loads the next. */
 function Page(query: { state: ReportView["state"]; cursor?: string }) {
   const { answer, status } = useAnswer(() => http.get("/v1/moderation/reports", { query }));
   const [more, setMore] = useState(false);
@@ -56,7 +56,7 @@ function Page(query: { state: ReportView["state"]; cursor?: string }) {
   );
 }
 
-/** It stays in the list once resolved, because a second action may follow. */
+/** One report. It stays in the list after it is resolved, because a second action may follow. */
 function Entry({ listed }: { listed: ReportView }) {
   const [report, setReport] = useState(listed);
   const { report_id: id, reason, reporter, note, message, context = [], actions } = report;
@@ -93,7 +93,7 @@ function Entry({ listed }: { listed: ReportView }) {
   );
 }
 
-/** As it was typed: a reported link must not be one click away. */
+/** Shows a message as plain text, so that a reported link cannot be clicked. */
 function Evidence({
   sender,
   body,
@@ -110,7 +110,7 @@ function Evidence({
   );
 }
 
-/** Each action takes a second press, because few can be undone. */
+/** Each action requires a confirming second press, because few can be undone. */
 function Decision({
   report,
   resolve,

@@ -1,4 +1,5 @@
-// Reports a message to the moderators. Blocking its sender helps at once, so that is offered too.
+// Reports a message to the moderators. Also offers to block its sender, which takes effect
+// immediately.
 
 import type { MessagePayload as Message } from "@hearth/client";
 import { useState } from "preact/hooks";
@@ -22,7 +23,7 @@ export function Report({ id, message }: { id: string; message: Message }) {
     });
     setSent(true);
   };
-  // One form for both steps, so its button keeps the focus.
+  // Both steps use the same form, so that its button keeps the focus.
   return (
     <Dialog title={t.report}>
       <Form action={sent ? t.close : t.sendReport} onSubmit={sent ? async () => close() : submit}>

@@ -1,4 +1,4 @@
-// Search in messages, while the user types. A hit leads to its place in the conversation.
+// Searches messages as the user types. Selecting a hit jumps to it in its conversation.
 
 import type { SearchHit, SearchResponse } from "@hearth/client";
 import { signal } from "@preact/signals";
@@ -17,7 +17,7 @@ import { Switch } from "../controls/form.tsx";
 
 const PAUSE_MS = 250;
 
-/** It outlives the dialog, so the user can come back for the next hit. */
+/** The query outlives the dialog, so that the user can return for the next hit. */
 const query = signal("");
 
 export function Search() {
@@ -85,7 +85,10 @@ function Hit({ conversation_id, seq, sender, ts_ms, snippet, highlights }: Searc
   );
 }
 
-/** Up and down go from the field through the hits. Enter in the field goes to the first. */
+/**
+ * Up and Down move the focus through the field and the hits. Enter in the field moves to the first
+ * hit.
+ */
 function step(event: KeyboardEvent): void {
   const stops = [...(event.currentTarget as Element).querySelectorAll<HTMLElement>("input, .item")];
   const at = stops.indexOf(event.target as HTMLElement);

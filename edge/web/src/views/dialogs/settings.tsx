@@ -1,4 +1,4 @@
-// The user's profile and privacy, this browser's preferences, their devices, and the way out.
+// The user's profile, privacy settings and devices, this browser's preferences, and sign-out.
 
 import type { DeviceView, MePayload, PatchUserSettings } from "@hearth/client";
 import type { Signal } from "@preact/signals";
@@ -104,7 +104,10 @@ function Privacy({ profile: { settings } }: { profile: MePayload }) {
   );
 }
 
-/** Only the edge knows the roles: it maps them from the provider's claims. So the page just asks. */
+/**
+ * Probes the admin routes to decide what to show, because only the edge maps the provider's claims
+ * to roles.
+ */
 function Administration() {
   const reports = useAnswer(
     async () => offers("moderation") && http.get("/v1/moderation/reports", { query: { limit: 1 } }),

@@ -1,4 +1,4 @@
-// The inbox with its filters, and the user's own corner.
+// The inbox with its filters, and a footer with the user's own avatar and settings.
 
 import { useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";

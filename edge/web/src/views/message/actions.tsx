@@ -1,4 +1,4 @@
-// What the user may do with a message. Toolbar, menu and keys all use this one list.
+// The actions available on a message. The toolbar, the menu and the shortcuts all use this list.
 
 import type { MessagePayload as Message } from "@hearth/client";
 import { http, me } from "../../connection/session.ts";
@@ -57,7 +57,7 @@ export function Toolbar({ actions }: { actions: Action[] }) {
     run: (anchor) => showMenu(t.more, anchor, rest),
   };
   const run = (action: Action, button: HTMLElement) => {
-    // The toolbar hides behind a popup, so the focus must return to the message.
+    // The toolbar is hidden while a popup is open, so the focus must return to the message instead.
     button.closest("article")?.focus({ preventScroll: true });
     action.run(button);
   };
@@ -77,7 +77,7 @@ export function Toolbar({ actions }: { actions: Action[] }) {
 
 export function runByKey(actions: Action[], event: KeyboardEvent): void {
   if (event.ctrlKey || event.metaKey || event.altKey) return;
-  // On a keyboard without Latin letters, the key's place counts.
+  // On a keyboard without Latin letters, use the physical position of the key.
   const letter = /^\w/.test(event.key) ? event.key.toUpperCase() : event.code.replace("Key", "");
   const action = actions.find(({ key }) => key === letter);
   if (!action) return;

@@ -1,4 +1,5 @@
-// The files of a message. A picture has its size before it loads, so the list never jumps.
+// The attachments of a message. An image's size is reserved before it loads, so the list never
+// jumps.
 
 import type { AttachmentPayload } from "@hearth/client";
 import { useEffect, useState } from "preact/hooks";
@@ -69,7 +70,7 @@ function Download({ media_id, name, bytes = 0 }: AttachmentPayload) {
   );
 }
 
-/** A failed read is repeated when the page is back online. */
+/** Loads an image. A failed load is retried when the page is back online. */
 function useImage(id: string, read: typeof readThumbnail) {
   const [{ url, failed }, setState] = useState<{ url?: string; failed?: boolean }>({});
   const [round, setRound] = useState(0);

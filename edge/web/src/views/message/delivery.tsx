@@ -1,4 +1,4 @@
-// How far one of the user's own messages has come: queued, sending, saved, delivered, read.
+// The delivery status of the user's own message: queued, sending, saved, delivered or read.
 
 import type { OutboxEntry } from "@hearth/client";
 import type { Conversation } from "../../model/conversation.ts";
@@ -23,7 +23,7 @@ export function DeliveryMark(props: Props) {
   );
 }
 
-/** The same in words, under the last message. */
+/** The delivery status as text, shown below the last message. */
 export function DeliveryLine(props: Props) {
   return (
     <p class="delivery-line clip" aria-hidden="true">

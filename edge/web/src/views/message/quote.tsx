@@ -5,7 +5,10 @@ import { t } from "../../text/language.ts";
 import { excerpt } from "../../text/markdown.tsx";
 import { hueOf } from "../controls/avatar.tsx";
 
-/** Always two lines, so that nothing moves when the quoted message arrives. */
+/**
+ * A quoted message. It always has two lines, so that the layout does not shift when the message
+ * loads.
+ */
 export function Quote({
   conversation,
   seq,

@@ -1,4 +1,5 @@
-// One row of the feed: the headings above a message, its bubble, its reactions and its thread.
+// One row of the message list: the headings above a message, its bubble, its reactions and its
+// thread.
 
 import { memo } from "preact/compat";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
@@ -20,14 +21,14 @@ import { Attachments } from "./attachments.tsx";
 import { DeliveryLine, DeliveryMark } from "./delivery.tsx";
 import { Quote } from "./quote.tsx";
 
-/** Messages of one sender within this time stand together, under one name. */
+/** Consecutive messages from one sender within this time are grouped under one name. */
 const RUN_MS = 5 * 60_000;
 const ONLY_EMOJI = /^\p{RGI_Emoji}{1,3}$/v;
 
 interface Props extends Omit<Row, "key"> {
   place: Place;
   rowKey: string;
-  /** It is the feed's tab stop. */
+  /** Whether this row is the list's tab stop. */
   current: boolean;
   last: boolean;
   onFocus(rowKey: string): void;
@@ -39,7 +40,7 @@ export const MessageRow = memo((props: Props) => {
   const ref = useRef<HTMLElement>(null);
   const [hovered, setHovered] = useState(false);
   const [focused, setFocused] = useState(false);
-  // Links and buttons take the Tab key only once the focus is in their message.
+  // Links and buttons are reachable with Tab only while the focus is inside their message.
   useLayoutEffect(() => {
     for (const control of ref.current?.querySelectorAll<HTMLElement>("a, button") ?? [])
       control.tabIndex = focused ? 0 : -1;
@@ -149,7 +150,8 @@ function Bubble({ place: { conversation, timeline }, message, entry }: Props) {
   );
 }
 
-// Not `useMemo`: a kept element points to its first parent, and so to every row that has scrolled by.
+// Uses `memo` instead of `useMemo`: a cached element references its first parent, and would retain
+// every row that has scrolled by.
 const Text = memo(({ body, mentions }: { body: string; mentions?: string[] }) =>
   markdown(body, (text) => withMentions(text, mentions)),
 );
@@ -193,7 +195,10 @@ function Responses({ place: { conversation, timeline }, message }: Props) {
   );
 }
 
-/** A reply in a thread counts as unread like any message, so the conversation shows one line of it. */
+/**
+ * A one-line summary of a thread reply. It is shown in the conversation because it counts as unread
+ * like any other message.
+ */
 function ThreadReply({ id, place, message }: Props & { id: string }) {
   return (
     <a id={id} class="thread-reply" href={paths.thread(place.conversation.id, message.thread ?? 0)}>

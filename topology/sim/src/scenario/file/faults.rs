@@ -5,7 +5,7 @@ use topology::World;
 use wire::{NodeId, RegionId};
 
 use super::{millis, seconds};
-use crate::fault::{Fault, Planned, Ways, What};
+use crate::fault::{CutDirection, CutTraffic, Fault, Planned};
 
 config::section! {
     /// The keys of all fault kinds. [`KINDS`] selects those of one kind.
@@ -23,9 +23,9 @@ config::section! {
         /// The two regions that the affected link connects.
         between: Option<Located<Vec<Located<String>>>> = optional(r#"["eu-west", "us-east"]"#),
         /// "both", or "one" to drop only packets from the first region to the second.
-        ways: Ways = default(r#""both""#),
+        ways: CutDirection = default(r#""both""#),
         /// The affected traffic: "all", "mesh" (including clients) or "store".
-        what: What = default(r#""all""#),
+        what: CutTraffic = default(r#""all""#),
         /// The affected fraction.
         share: Option<f64> = optional("0.2") in 0..=1,
         /// Speed of the clock relative to real time.

@@ -5,7 +5,7 @@ use wire::RegionId;
 
 use super::faults::{COMMON_KEYS, FaultKeys, KINDS};
 use super::*;
-use crate::fault::{Fault, Planned, Ways, What};
+use crate::fault::{CutDirection, CutTraffic, Fault, Planned};
 use crate::scenario::shipped::SHIPPED;
 
 const TOP: &str = "name = \"x\"\nworld = \"three-regions\"\nseconds = 40\n";
@@ -23,7 +23,7 @@ fn fault(keys: &str) -> Result<Fault, String> {
     parse(&text).map(|scenario| scenario.faults[0].fault.clone())
 }
 
-/// Every one of these stands in the errors.
+/// Asserts that parsing fails with exactly the `wanted` errors.
 fn refused(text: &str, wanted: &[&str]) {
     let errors = parse(text).expect_err(text);
     for wanted in wanted {
@@ -33,7 +33,7 @@ fn refused(text: &str, wanted: &[&str]) {
 }
 
 #[test]
-fn a_scenario_in_ten_lines_is_read() {
+fn a_minimal_scenario_is_parsed() {
     let scenario = parse(&format!(
         "{TOP}[load]\nclients = 5\nmessages_per_s = 1_2\n[[fault]]\nat = 10.5\nfor = 15\nkind = \"lose-region\"\nregion = \"eu-west\"\n"
     ))
@@ -46,7 +46,7 @@ fn a_scenario_in_ten_lines_is_read() {
 }
 
 #[test]
-fn what_is_left_out_has_its_default() {
+fn omitted_keys_have_their_defaults() {
     let scenario = parse("name = \"x\"\nworld = \"three-regions\"\nseconds = 8\n").unwrap();
     assert_eq!((scenario.quiet_ms, scenario.about.as_str()), (2_000, ""));
     assert_eq!(scenario.load, Load::default());
@@ -56,7 +56,7 @@ fn what_is_left_out_has_its_default() {
 }
 
 #[test]
-fn every_kind_of_fault_is_read() {
+fn every_kind_of_fault_is_parsed() {
     let (eu, us) = (RegionId(1), RegionId(2));
     let node = "r2/core/1".parse::<wire::NodeId>().unwrap();
     let cases = [
@@ -78,11 +78,11 @@ fn every_kind_of_fault_is_read() {
         ("kind = \"drain-region\"\nregion = \"eu-west\"", Fault::DrainRegion { region: eu }),
         (
             "kind = \"cut\"\nbetween = [\"us-east\", \"eu-west\"]\nways = \"one\"\nwhat = \"store\"",
-            Fault::Cut { a: us, b: eu, ways: Ways::AToB, what: What::Store },
+            Fault::Cut { a: us, b: eu, ways: CutDirection::AToB, what: CutTraffic::Store },
         ),
         (
             "kind = \"cut\"\nbetween = [\"us-east\", \"eu-west\"]",
-            Fault::Cut { a: us, b: eu, ways: Ways::Both, what: What::All },
+            Fault::Cut { a: us, b: eu, ways: CutDirection::Both, what: CutTraffic::All },
         ),
         (
             "kind = \"loss\"\nbetween = [\"us-east\", \"eu-west\"]\nshare = 1",
@@ -150,7 +150,7 @@ fn all_errors_are_reported_with_line_and_hint() {
 }
 
 #[test]
-fn names_that_the_world_does_not_have_are_refused() {
+fn unknown_region_and_node_names_are_rejected() {
     let faults = [
         (
             "kind = \"lose-region\"\nregion = \"eu-wset\"",
@@ -180,7 +180,7 @@ fn names_that_the_world_does_not_have_are_refused() {
 }
 
 #[test]
-fn impossible_values_are_refused() {
+fn invalid_values_are_rejected() {
     let faults = [
         ("for = 0\nkind = \"rolling-restart\"", "for = 0 is out of range; use a value from 0.001"),
         (
@@ -224,7 +224,7 @@ fn impossible_values_are_refused() {
 }
 
 #[test]
-fn a_world_that_is_too_large_is_refused() {
+fn a_world_that_is_too_large_is_rejected() {
     let large = |_: &str| {
         let mut world = World::default_world();
         world.regions[0].cores = 64;
@@ -240,7 +240,7 @@ fn a_world_that_is_too_large_is_refused() {
 }
 
 #[test]
-fn a_region_whose_number_fits_no_address_is_refused() {
+fn a_region_id_that_does_not_fit_an_address_is_rejected() {
     let far = |_: &str| {
         let mut world = World::default_world();
         world.regions[1].id = wire::RegionId(255);
@@ -255,14 +255,14 @@ fn a_region_whose_number_fits_no_address_is_refused() {
 }
 
 #[test]
-fn a_fault_of_a_world_that_is_not_there_is_no_second_mistake() {
+fn a_missing_world_causes_no_follow_up_errors_in_faults() {
     let text = "name = \"x\"\nworld = \"a.toml\"\nseconds = 9\n[[fault]]\nat = 1\nkind = \"kill\"\nnode = \"n/core/1\"\n";
     refused(text, &["line 2: cannot load world \"a.toml\": no such file; use a built-in world"]);
 }
 
-/// Not a proof: a great many files that are nearly right.
+/// Parses many slightly corrupted files. This is a smoke test and not exhaustive.
 #[test]
-fn no_input_makes_it_panic() {
+fn malformed_input_never_panics() {
     const BITS: [&str; 16] = [
         "",
         "\"",
@@ -293,7 +293,7 @@ fn no_input_makes_it_panic() {
             }
             let _ = parse(&mutated.into_iter().collect::<String>());
         }
-        // A value of every type for every key.
+        // Try a value of every type for every key.
         for value in
             ["0", "-1", "1e300", "\"\"", "[]", "[\"\"]", "{}", "true", "1979-05-27", "[[1]]"]
         {
@@ -311,7 +311,7 @@ fn no_input_makes_it_panic() {
 }
 
 #[test]
-fn every_key_belongs_to_a_kind_and_every_kind_has_only_keys() {
+fn the_fault_keys_and_the_fault_kinds_are_consistent() {
     for (kind, own) in KINDS {
         for name in *own {
             assert!(FaultKeys::FIELDS.iter().any(|key| key.key == *name), "{kind}: {name}");
@@ -323,7 +323,7 @@ fn every_key_belongs_to_a_kind_and_every_kind_has_only_keys() {
 }
 
 #[test]
-fn the_page_on_simulation_explains_every_key_and_kind() {
+fn the_simulation_docs_cover_every_key_and_kind() {
     let page = include_str!("../../../../../docs/internals/simulation.md");
     let keys = [ScenarioFile::FIELDS, Load::FIELDS, FaultKeys::FIELDS].concat();
     for key in keys.iter().filter(|key| key.key != "load") {

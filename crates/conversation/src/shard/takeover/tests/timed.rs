@@ -1,4 +1,5 @@
-//! Takeovers from owners who acknowledge by a timed lease, and across regions.
+//! Tests for takeovers from owners that acknowledge under a timed lease, and for takeovers across
+//! regions.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ fn s(s: u64) -> Uptime {
     Uptime(Duration::from_secs(s))
 }
 
-/// Leases of 9 s with a margin of 1 s.
+/// Returns a claimant with a 9 s lease and a 1 s margin.
 fn timed(region: RegionId, durability: Durability) -> Claimant {
     let clocks = ClockError { rate_ppm_max: 1_000, granularity: Duration::from_millis(1) };
     let timing = Timing::new(Duration::from_secs(9), Duration::from_secs(1), clocks).unwrap();
@@ -31,13 +32,13 @@ fn core(node: &str, incarnation: u128) -> CoreLease {
     }
 }
 
-/// Epoch 2, sealed at slot 2, in the home region; by lease.
+/// Returns a lease row for epoch 2 in lease mode, sealed at slot 2 in the home region.
 fn home() -> Lease {
     let acting = Some(Acting { region: HOME, fence_mode: FenceMode::Lease });
     Lease { fence_mode: FenceMode::Lease, acting, ..lease() }
 }
 
-/// From another region, in class `region`, over this row.
+/// Starts a takeover of a single-region shard with this lease row from another region.
 fn across(lease: &Lease) -> Result<Takeover, TakeoverError> {
     Takeover::over(lease, timed(AWAY, Durability::Region))
 }
@@ -63,7 +64,7 @@ fn claim(takeover: &mut Takeover, observed: &Lease) -> Lease {
 }
 
 #[test]
-fn by_lease_the_owners_node_is_broken_before_the_claim() {
+fn in_lease_mode_the_owners_leases_are_revoked_before_the_claim() {
     let mut takeover = Takeover::over(&home(), timed(AWAY, Durability::MultiRegion)).unwrap();
     broken(&mut takeover, HOME, &[core("r1/core/1", 5), core("r1/core/1", 6)]);
     claim(&mut takeover, &home());
@@ -81,7 +82,7 @@ fn by_lease_the_owners_node_is_broken_before_the_claim() {
 }
 
 #[test]
-fn an_owner_that_let_go_is_not_waited_for_unless_it_was_claimed_over() {
+fn a_released_shard_is_claimed_without_waiting_unless_it_was_claimed_since() {
     let released = Lease { released: Some(Slot(4)), ..home() };
     let takeover = Takeover::over(&released, timed(HOME, Durability::MultiRegion)).unwrap();
     assert!(matches!(takeover.next(), Some(Op::Claim { .. })));
@@ -90,12 +91,12 @@ fn an_owner_that_let_go_is_not_waited_for_unless_it_was_claimed_over() {
     assert_eq!(
         takeover.next(),
         Some(Op::ReadCores { region: HOME }),
-        "who claimed it may seal and acknowledge"
+        "the other claimant may seal and acknowledge"
     );
 }
 
 #[test]
-fn an_owner_that_lives_is_looked_at_again_for_it_may_have_let_go() {
+fn the_lease_row_is_reread_if_the_owner_is_alive_since_it_may_have_released_the_shard() {
     let mut takeover = Takeover::over(&home(), timed(HOME, Durability::MultiRegion)).unwrap();
     takeover
         .on(OpResult::Cores { leases: vec![core("r1/core/1", 5)], replied_at: s(100) })
@@ -108,7 +109,7 @@ fn an_owner_that_lives_is_looked_at_again_for_it_may_have_let_go() {
 }
 
 #[test]
-fn who_keeps_no_timed_lease_takes_from_nobody_who_does() {
+fn a_claimant_without_a_timed_lease_cannot_take_over_from_an_owner_with_one() {
     let untimed = |region, durability| Claimant::untimed(MINE, region, durability);
     assert_eq!(
         Takeover::over(&home(), untimed(HOME, Durability::MultiRegion)),
@@ -131,11 +132,14 @@ fn who_keeps_no_timed_lease_takes_from_nobody_who_does() {
         Err(TakeoverError::Untimed { region: HOME }),
         "nothing could prove that it has stopped"
     );
-    assert!(across(&Lease { released: Some(Slot(2)), ..left }).is_ok(), "it said so itself");
+    assert!(
+        across(&Lease { released: Some(Slot(2)), ..left }).is_ok(),
+        "the owner released the shard"
+    );
 }
 
 #[test]
-fn inside_the_region_nothing_is_broken() {
+fn a_takeover_within_the_region_revokes_no_leases() {
     let mut takeover = Takeover::over(&home(), timed(HOME, Durability::Region)).unwrap();
     claim(&mut takeover, &home());
     takeover.on(OpResult::Fenced).unwrap();
@@ -143,7 +147,7 @@ fn inside_the_region_nothing_is_broken() {
 }
 
 #[test]
-fn another_region_breaks_all_cores_and_reports_what_is_missing() {
+fn a_takeover_from_another_region_revokes_all_leases_and_reports_the_loss() {
     let mut takeover = across(&home()).unwrap();
     broken(&mut takeover, HOME, &[core("r1/core/1", 5), core("r1/core/2", 6)]);
     claim(&mut takeover, &home());
@@ -172,7 +176,7 @@ fn a_mark_of_an_older_term_proves_no_loss_beyond_what_that_term_kept() {
     broken(&mut takeover, HOME, &[core("r1/core/1", 5)]);
     claim(&mut takeover, &home());
     takeover.on(OpResult::Fenced).unwrap();
-    // Epoch 1 had acknowledged up to 9, but of that only two slots were kept by epoch 2.
+    // Epoch 1 acknowledged up to slot 9, but epoch 2 kept only two of those slots.
     takeover.on(OpResult::Marks { checkpoint: None, committed: Some(at(1, 9)) }).unwrap();
     takeover.on(OpResult::Tail(vec![row(1, 0)])).unwrap();
     takeover.on(OpResult::Rewritten).unwrap();
@@ -181,7 +185,7 @@ fn a_mark_of_an_older_term_proves_no_loss_beyond_what_that_term_kept() {
 }
 
 #[test]
-fn after_a_release_the_other_region_waits_for_what_is_on_its_way() {
+fn after_a_release_the_other_region_waits_for_rows_to_replicate() {
     let released = Lease { released: Some(Slot(4)), ..home() };
     let mut takeover = across(&released).unwrap();
     claim(&mut takeover, &released);
@@ -193,7 +197,7 @@ fn after_a_release_the_other_region_waits_for_what_is_on_its_way() {
     rebuilt.on(OpResult::Marks { checkpoint: Some(at(2, 4)), committed: None }).unwrap();
     rebuilt.on(OpResult::Tail(vec![])).unwrap();
     let seal = Op::Seal { epoch: Epoch(3), nonce: MINE, start: Slot(4) };
-    assert_eq!(rebuilt.next(), Some(seal), "the follower has passed it without its row");
+    assert_eq!(rebuilt.next(), Some(seal), "the follower has advanced past the missing row");
     takeover.on(OpResult::Marks { checkpoint: Some(at(2, 3)), committed: None }).unwrap();
     assert_eq!(takeover.next(), Some(Op::ReadTail { from: Slot(3), limit: TAIL_PAGE_ROWS }));
     takeover.on(OpResult::Tail(vec![row(2, 3)])).unwrap();
@@ -204,9 +208,9 @@ fn after_a_release_the_other_region_waits_for_what_is_on_its_way() {
 }
 
 #[test]
-fn a_region_that_sealed_just_before_the_claim_is_broken_before_the_log_is_read() {
-    // Home had sealed, and another core of home had claimed over it, unsealed; away had died in a
-    // claim before.
+fn leases_of_a_region_that_sealed_just_before_the_claim_are_revoked_before_the_log_is_read() {
+    // The home region has sealed. A core in the other region has claimed since, and seals just
+    // before our claim.
     let unsealed = home()
         .claimed(Epoch(2), &"r2/core/1".parse().unwrap(), Nonce(9), FenceMode::Lease)
         .unwrap();
@@ -218,7 +222,7 @@ fn a_region_that_sealed_just_before_the_claim_is_broken_before_the_log_is_read()
 }
 
 #[test]
-fn a_release_that_a_seal_took_back_is_no_release() {
+fn a_release_cancelled_by_a_seal_no_longer_applies() {
     let released = Lease { released: Some(Slot(4)), ..home() };
     let unsealed = released
         .claimed(Epoch(2), &"r1/core/2".parse().unwrap(), Nonce(9), FenceMode::Lease)

@@ -1,10 +1,10 @@
-//! One region's replica as the others see it: open or not, and how it is reached.
+//! The lifecycle of each region's replica, and access to the replicas from other regions.
 
 use std::collections::{BTreeMap, HashMap};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{fs, io};
@@ -12,58 +12,47 @@ use std::{fs, io};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt, ready};
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 use wire::{RegionId, ZoneId};
 
-use super::care::{Disk, Held, Reserve, Retry};
-use super::committer::{Committer, LastWords};
+use super::committer::{Committer, FinalMark};
 use super::engine::{Closed, Engine};
-use super::queue::Done;
+use super::health::{ConfirmedState, Disk, Reserve, Retry};
+use super::queue::Completion;
 use super::recover::Opened;
-use super::{EmbeddedOptions, recover_site, repair};
+use super::{EmbeddedOptions, RegionState, recovery_of, repair};
 use crate::cell::{Stored, Table};
-use crate::quorum::{Asking, ReplicaError, Replicas, Scan, Sync, Write};
+use crate::quorum::{ReadStrategy, ReplicaError, Replicas, Scan, Sync, Write};
 
-/// Copies that wait to be written in another region than the one that confirms. Over it they are
-/// left to repair.
+/// Maximum number of asynchronously replicated writes queued for one region. Further writes are
+/// skipped and left to repair.
 const LATER_WRITES: usize = 8192;
-/// A scan of more rows than this leaves the runtime's threads.
+/// Scans of more rows than this run on a blocking thread.
 const SHORT_SCAN_ROWS: usize = 64;
 
-/// How long a close waits for those who still read.
+/// Maximum time that closing waits for readers to finish.
 const CLOSE_WAIT: Duration = Duration::from_secs(10);
 
-/// Whether a region's replica serves.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RegionState {
-    /// It does.
-    Open,
-    /// It was killed, and may be restored.
-    Killed,
-    /// It stopped by itself, because it could not write. It comes back when it can.
-    Failed(String),
-    /// The store was closed, or has no such region.
-    Closed,
-}
-
-/// One region's replica.
-pub(super) struct Site {
+/// One region's replica, which may be open or stopped.
+pub(super) struct RegionReplica {
     pub(super) region: RegionId,
     pub(super) name: String,
-    /// Its folder.
+    /// The replica's directory.
     pub(super) dir: PathBuf,
-    /// The file system of its folder when it was opened last; 0: it never was.
+    /// Device number of the directory when the replica was last opened, or 0 if it never was.
     device: AtomicU64,
     state: RwLock<State>,
     pub(super) disk: Disk,
-    /// One opens it at a time.
+    /// Serializes attempts to open the replica.
     pub(super) opening: Mutex<()>,
     pub(super) retry: Mutex<Retry>,
-    /// Of the time before it was shut.
-    held: Mutex<Option<(LastWords, (u64, u64))>>,
-    /// Copies on their way here that nobody waits for.
+    /// The final high-water mark and the identity of the high-water file, from when the replica
+    /// last stopped.
+    held: Mutex<Option<(FinalMark, (u64, u64))>>,
+    /// Number of asynchronously replicated writes in flight to this replica.
     later: Arc<AtomicUsize>,
-    /// A copy did not come, so a repair is due.
+    /// True if the replica has missed a write and needs a repair.
     pub(super) behind: AtomicBool,
 }
 
@@ -75,13 +64,13 @@ enum State {
 struct Replica {
     engine: Arc<Engine>,
     committer: Committer,
-    /// The side file that it writes.
+    /// Device and inode of the high-water file.
     file: (u64, u64),
     thread: Mutex<Option<JoinHandle<()>>>,
     closed: Closed,
 }
 
-impl Site {
+impl RegionReplica {
     fn new(region: RegionId, name: String, dir: PathBuf) -> Self {
         Self {
             region,
@@ -98,7 +87,7 @@ impl Site {
         }
     }
 
-    /// Serves from now on, unless its state has become another than the caller has seen.
+    /// Starts serving, unless the replica's state no longer satisfies `seen`.
     pub(super) fn start(
         &self,
         opened: Opened,
@@ -111,7 +100,7 @@ impl Site {
         let (committer, thread) =
             Committer::start(self.region, Arc::clone(&engine), highwater, last, linger)?;
         let thread = Mutex::new(Some(thread));
-        let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.write();
         if matches!(&*state, State::Shut(now, _) if seen(now)) {
             *state = State::Open(Replica { engine, committer, file, thread, closed });
         }
@@ -122,7 +111,7 @@ impl Site {
         &self,
         then: impl FnOnce(&Replica) -> Result<T, ReplicaError>,
     ) -> Result<T, ReplicaError> {
-        match &*self.state.read().unwrap_or_else(PoisonError::into_inner) {
+        match &*self.state.read() {
             State::Open(replica) => then(replica),
             State::Shut(..) => Err(ReplicaError::Gone),
         }
@@ -133,7 +122,7 @@ impl Site {
     }
 
     pub(super) fn state(&self) -> RegionState {
-        match &*self.state.read().unwrap_or_else(PoisonError::into_inner) {
+        match &*self.state.read() {
             State::Open(replica) => {
                 replica.committer.failure().map_or(RegionState::Open, RegionState::Failed)
             }
@@ -141,21 +130,21 @@ impl Site {
         }
     }
 
-    /// At once, mid-write.
+    /// Stops the replica immediately, even in the middle of a write.
     pub(super) fn kill(&self, why: RegionState) {
         if let Some(replica) = self.shut(why) {
             replica.committer.die();
         }
     }
 
-    /// After everything handed in is written.
-    /// `clean`: nothing can be on its way any more.
+    /// Closes the replica after all submitted writes are written. `clean` indicates that no more
+    /// writes can be in flight.
     pub(super) fn close(&self, clean: bool) {
         let Some(replica) = self.shut(RegionState::Closed) else { return };
         let Replica { engine, committer, thread, closed, .. } = replica;
         committer.close(clean && !self.behind.load(Ordering::Acquire));
         drop(engine);
-        if let Some(thread) = thread.into_inner().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(thread) = thread.into_inner() {
             let _ = thread.join();
         }
         // Readers and a repair may still hold the files.
@@ -163,68 +152,69 @@ impl Site {
     }
 
     fn shut(&self, why: RegionState) -> Option<Replica> {
-        let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.write();
         let closed = match &*state {
             State::Open(replica) => replica.closed.clone(),
             State::Shut(_, closed) => closed.clone(),
         };
         match std::mem::replace(&mut *state, State::Shut(why, closed)) {
             State::Open(replica) => {
-                let words = replica.committer.last_words();
-                *self.held.lock().unwrap_or_else(PoisonError::into_inner) =
-                    Some((words, replica.file));
+                let final_mark = replica.committer.final_mark();
+                *self.held.lock() = Some((final_mark, replica.file));
                 Some(replica)
             }
             State::Shut(..) => None,
         }
     }
 
-    /// What it had confirmed when it was shut last; none: it never was, or still ends.
-    pub(super) fn held(&self) -> Option<Held> {
-        let held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-        let (words, file) = held.as_ref()?;
-        Some(Held { mark: words.mark()?, file: *file })
+    /// Returns what the replica had confirmed when it last stopped. Returns `None` if it never
+    /// stopped or is still stopping.
+    pub(super) fn held(&self) -> Option<ConfirmedState> {
+        let held = self.held.lock();
+        let (final_mark, file) = held.as_ref()?;
+        Some(ConfirmedState { mark: final_mark.mark()?, file: *file })
     }
 
-    /// The side file that it writes; none when it is shut.
+    /// Returns the device and inode of the high-water file, or `None` if the replica is stopped.
     pub(super) fn file(&self) -> Option<(u64, u64)> {
         self.with(|replica| Ok(replica.file)).ok()
     }
 
-    /// Whether the disk that it was served from is not mounted any more. What stands in its place is
-    /// the folder below, which must not be filled.
+    /// Returns whether the replica's disk has been unmounted. Its path then refers to the
+    /// underlying mount point directory, which must not be written to.
     pub(super) fn is_unmounted(&self) -> bool {
         let opened_on = self.device.load(Ordering::Acquire);
         let device = |dir: &Path| fs::metadata(dir).map(|dir| dir.dev()).ok();
         let found = self.dir.ancestors().find_map(|dir| Some((dir, device(dir)?)));
         let Some((there, now)) = found else { return false };
-        // A mount point has another device than the folder above it: there is a new disk.
+        // If the device differs from that of the parent directory, a new disk is mounted there.
         opened_on != 0 && now != opened_on && there.parent().and_then(device) == Some(now)
     }
 
-    /// Whether it stopped by itself.
+    /// Returns whether the replica stopped because of a failure.
     pub(super) fn has_failed(&self) -> bool {
-        match &*self.state.read().unwrap_or_else(PoisonError::into_inner) {
+        match &*self.state.read() {
             State::Open(replica) => replica.committer.has_failed(),
             State::Shut(state, _) => matches!(state, RegionState::Failed(_)),
         }
     }
 
-    /// As [`Site::wait_until_closed`], within a bound. Whether nobody holds its files.
+    /// Blocking version of [`RegionReplica::wait_until_closed`], with a timeout. Returns whether the files
+    /// have been released.
     pub(super) fn wait_until_closed_blocking(&self) -> bool {
-        let closed = match &*self.state.read().unwrap_or_else(PoisonError::into_inner) {
+        let closed = match &*self.state.read() {
             State::Shut(_, closed) => closed.clone(),
             State::Open(_) => return false,
         };
         closed.wait_blocking(CLOSE_WAIT)
     }
 
-    /// Until nobody holds its files any more.
+    /// Waits until the replica's files have been released.
     pub(super) async fn wait_until_closed(&self) {
         if matches!(self.state(), RegionState::Failed(_)) {
             self.kill(RegionState::Killed);
         }
-        let closed = match &*self.state.read().unwrap_or_else(PoisonError::into_inner) {
+        let closed = match &*self.state.read() {
             State::Shut(_, closed) => Some(closed.clone()),
             State::Open(_) => None,
         };
@@ -233,7 +223,7 @@ impl Site {
         }
     }
 
-    pub(super) fn submit(&self, write: Arc<Write>, done: Done) -> Result<(), ReplicaError> {
+    pub(super) fn submit(&self, write: Arc<Write>, done: Completion) -> Result<(), ReplicaError> {
         let result = self.with(|replica| replica.committer.submit(write, done));
         if result.is_err() {
             self.behind.store(true, Ordering::Release);
@@ -242,18 +232,18 @@ impl Site {
     }
 }
 
-/// What all handles share.
+/// State shared by all handles.
 pub(super) struct Shared {
     options: EmbeddedOptions,
     pub(super) linger: Duration,
-    sites: BTreeMap<RegionId, Site>,
+    sites: BTreeMap<RegionId, RegionReplica>,
     zones: HashMap<ZoneId, Arc<[RegionId]>>,
 }
 
 impl Shared {
     pub(super) fn new(options: EmbeddedOptions) -> Self {
         let site = |(region, name): &(RegionId, String)| {
-            (*region, Site::new(*region, name.clone(), options.dir.join(name)))
+            (*region, RegionReplica::new(*region, name.clone(), options.dir.join(name)))
         };
         let sites = options.regions.iter().map(site).collect();
         let zones = options
@@ -264,19 +254,19 @@ impl Shared {
         Self { linger: options.linger, sites, zones, options }
     }
 
-    pub(super) fn sites(&self) -> impl Iterator<Item = &Site> {
+    pub(super) fn sites(&self) -> impl Iterator<Item = &RegionReplica> {
         self.sites.values()
     }
 
-    pub(super) fn site(&self, region: RegionId) -> Option<&Site> {
+    pub(super) fn site(&self, region: RegionId) -> Option<&RegionReplica> {
         self.sites.get(&region)
     }
 
-    pub(super) fn recover_site<'a>(&self, site: &'a Site) -> super::recover::Site<'a> {
-        recover_site(&self.options, site.region, &site.name)
+    pub(super) fn recovery_of<'a>(&self, site: &'a RegionReplica) -> super::recover::Recovery<'a> {
+        recovery_of(&self.options, site.region, &site.name)
     }
 
-    /// Repairs every replica that is open and known to lack something.
+    /// Repairs every open replica that is known to have missed writes.
     pub(super) fn repair_those_behind(&self) {
         for site in self.sites().filter(|site| site.state() == RegionState::Open) {
             if site.behind.load(Ordering::Acquire) {
@@ -285,8 +275,8 @@ impl Shared {
         }
     }
 
-    /// Takes from all others what a replica lacks, while it serves. Returns how many rows that
-    /// were.
+    /// Copies the rows that a replica is missing from all other replicas, while it keeps serving.
+    /// Returns the number of rows copied.
     pub(super) fn repair(&self, region: RegionId) -> u64 {
         let Some(site) = self.site(region) else { return 0 };
         site.behind.store(false, Ordering::Release);
@@ -306,7 +296,7 @@ impl Shared {
                             from = other.region.0,
                             zone = zone.0,
                             ?error,
-                            "not repaired"
+                            "replica repair failed"
                         );
                     }
                 }
@@ -318,12 +308,17 @@ impl Shared {
         count
     }
 
-    fn repair_from(&self, site: &Site, other: &Site, zone: ZoneId) -> Result<u64, ReplicaError> {
+    fn repair_from(
+        &self,
+        site: &RegionReplica,
+        other: &RegionReplica,
+        zone: ZoneId,
+    ) -> Result<u64, ReplicaError> {
         let (ours, theirs) = (site.engine()?, other.engine()?);
         repair::missing(&ours, &theirs, zone, |cells| {
             let (done, written) = oneshot::channel();
             let write = Arc::new(Write { zone, cells, sync: Sync::Memory });
-            site.submit(write, Done::Tell(done))?;
+            site.submit(write, Completion::Notify(done))?;
             written.blocking_recv().unwrap_or(Err(ReplicaError::Gone))
         })
     }
@@ -336,14 +331,14 @@ impl Shared {
         self.options.delay.is_some()
     }
 
-    /// None when the regions are not made far.
+    /// Returns the simulated latency between two regions, if there is any.
     fn delay(&self, from: RegionId, to: RegionId) -> Option<Duration> {
         let delay = self.options.delay.as_ref()?;
         (from != to).then(|| delay(from, to)).filter(|delay| !delay.is_zero())
     }
 
-    /// Waits both ways around a read.
-    async fn there_and_back<T>(
+    /// Runs a read with the simulated latency before and after it.
+    async fn with_round_trip_delay<T>(
         &self,
         from: RegionId,
         to: RegionId,
@@ -360,17 +355,18 @@ impl Shared {
         }
     }
 
-    fn find(&self, region: RegionId) -> Result<&Site, ReplicaError> {
+    fn find(&self, region: RegionId) -> Result<&RegionReplica, ReplicaError> {
         self.site(region).ok_or(ReplicaError::Gone)
     }
 }
 
-/// One copy that nobody waits for; dropped when it is written or lost.
-struct Later {
+/// Guard that counts one asynchronously replicated write. It is dropped when the write completes or
+/// is lost.
+struct PendingCopy {
     count: Arc<AtomicUsize>,
 }
 
-impl Drop for Later {
+impl Drop for PendingCopy {
     fn drop(&mut self) {
         self.count.fetch_sub(1, Ordering::AcqRel);
     }
@@ -398,15 +394,16 @@ impl Replicas for Arc<Shared> {
         if from == to {
             Duration::ZERO
         } else if !self.is_open(to) {
-            // Asked last, as a driver asks a host that is down: its refusal costs a round trip.
+            // Try a stopped replica last, as a driver does with a host that is down, because the
+            // failure costs a round trip.
             Duration::MAX
         } else {
             self.delay(from, to).unwrap_or(Duration::from_nanos(1))
         }
     }
 
-    fn asking(&self) -> Asking {
-        if self.is_wide() { Asking::Needed } else { Asking::OneByOne }
+    fn read_strategy(&self) -> ReadStrategy {
+        if self.is_wide() { ReadStrategy::Needed } else { ReadStrategy::OneByOne }
     }
 
     fn write(
@@ -418,7 +415,8 @@ impl Replicas for Arc<Shared> {
         let write = Arc::clone(write);
         let Some(delay) = self.delay(from, to) else {
             let (done, written) = oneshot::channel();
-            return match self.find(to).and_then(|site| site.submit(write, Done::Tell(done))) {
+            return match self.find(to).and_then(|site| site.submit(write, Completion::Notify(done)))
+            {
                 Ok(()) => written.map(|result| result.unwrap_or(Err(ReplicaError::Gone))).boxed(),
                 Err(error) => ready(Err(error)).boxed(),
             };
@@ -427,7 +425,7 @@ impl Replicas for Arc<Shared> {
         let far = tokio::spawn(async move {
             tokio::time::sleep(delay).await;
             let (done, written) = oneshot::channel();
-            shared.find(to)?.submit(write, Done::Tell(done))?;
+            shared.find(to)?.submit(write, Completion::Notify(done))?;
             let result = written.await.unwrap_or(Err(ReplicaError::Gone));
             tokio::time::sleep(shared.delay(to, from).unwrap_or_default()).await;
             result
@@ -440,13 +438,13 @@ impl Replicas for Arc<Shared> {
         let copy =
             Arc::new(Write { zone: write.zone, cells: write.cells.clone(), sync: Sync::Memory });
         let before = site.later.fetch_add(1, Ordering::AcqRel);
-        let later = Later { count: Arc::clone(&site.later) };
+        let later = PendingCopy { count: Arc::clone(&site.later) };
         if before >= LATER_WRITES {
-            // Full: skipped, and made good by the next repair.
+            // The queue is full. Skip the write and leave it to the next repair.
             site.behind.store(true, Ordering::Release);
             return;
         }
-        let done = Done::Drop(Box::new(later));
+        let done = Completion::Drop(Box::new(later));
         match self.delay(from, to) {
             None => _ = site.submit(copy, done),
             Some(delay) => {
@@ -468,7 +466,8 @@ impl Replicas for Arc<Shared> {
         table: Table,
         key: &[u8],
     ) -> Result<Option<Stored>, ReplicaError> {
-        self.there_and_back(from, to, async { self.find(to)?.engine()?.get(table, key) }).await
+        self.with_round_trip_delay(from, to, async { self.find(to)?.engine()?.get(table, key) })
+            .await
     }
 
     async fn scan(
@@ -482,7 +481,7 @@ impl Replicas for Arc<Shared> {
             if scan.limit <= SHORT_SCAN_ROWS {
                 return engine.scan(scan);
             }
-            // What is empty, as most of a conversation that is new, needs no thread.
+            // An empty range, which is common for a new conversation, needs no blocking thread.
             let first = engine.scan(&Scan { limit: 1, ..scan.clone() })?;
             if first.is_empty() {
                 return Ok(first);
@@ -491,6 +490,6 @@ impl Replicas for Arc<Shared> {
             let rows = tokio::task::spawn_blocking(move || engine.scan(&scan)).await;
             rows.unwrap_or(Err(ReplicaError::Gone))
         };
-        self.there_and_back(from, to, work).await
+        self.with_round_trip_delay(from, to, work).await
     }
 }

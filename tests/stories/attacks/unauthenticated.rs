@@ -1,4 +1,4 @@
-//! Strangers at an edge: they have no token.
+//! Attacks on an edge by clients that have no valid token.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -6,22 +6,22 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
 
-use super::crowd::Crowd;
+use super::crowd::LegitimateUsers;
 use super::{ALONE, beside, every, target};
 
 const REQUEST: &str = "GET /v1/inbox HTTP/1.1\r\nhost: edge\r\nauthorization: Bearer x.y.z\r\n\r\n";
-/// Rude connections at once. Each asks 32 times and reads nothing, once a second: 1,900 requests a
-/// second in all.
-const RUDE: u8 = 60;
+/// Number of concurrent flooding connections. Once per second, each sends 32 requests and reads no
+/// responses, for a total of 1,900 requests per second.
+const FLOODERS: u8 = 60;
 const REQUESTS: usize = 32;
-/// Connections that say nothing.
+/// Number of connections that never send anything.
 const SILENT: u8 = 200;
 
 fn address(edge: &str) -> SocketAddr {
     edge.trim_start_matches("http://").parse().unwrap()
 }
 
-/// A connection from this address of the machine.
+/// Connects from the local address `from`.
 async fn connect(
     from: [u8; 4],
     to: SocketAddr,
@@ -31,8 +31,8 @@ async fn connect(
     socket.connect(to).await
 }
 
-/// Asks, reads nothing, and comes again.
-async fn be_rude(from: [u8; 4], edge: SocketAddr) {
+/// Repeatedly connects and sends requests without reading the responses.
+async fn flood_requests(from: [u8; 4], edge: SocketAddr) {
     let mut turns = every(Duration::from_secs(1));
     loop {
         turns.tick().await;
@@ -43,8 +43,8 @@ async fn be_rude(from: [u8; 4], edge: SocketAddr) {
     }
 }
 
-/// Says nothing until it is closed, and comes again.
-async fn be_silent(from: [u8; 4], edge: SocketAddr) {
+/// Repeatedly connects and stays idle until the edge closes the connection.
+async fn stay_idle(from: [u8; 4], edge: SocketAddr) {
     let mut turns = every(Duration::from_millis(100));
     loop {
         turns.tick().await;
@@ -56,20 +56,20 @@ async fn be_silent(from: [u8; 4], edge: SocketAddr) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "soak: attacks"]
-async fn honest_users_are_served_beside_strangers() {
+async fn legitimate_users_are_served_during_attacks_by_unauthenticated_clients() {
     let _alone = ALONE.lock().await;
     let (mesh, edge) = target();
-    let mut crowd = Crowd::arrive(&mesh, &edge).await;
+    let mut crowd = LegitimateUsers::arrive(&mesh, &edge).await;
     beside(&mesh, &mut crowd, "requests without a token, from 60 addresses", async || {
-        (0..RUDE).map(|n| be_rude([127, 0, 1, n], address(&edge))).collect()
+        (0..FLOODERS).map(|n| flood_requests([127, 0, 1, n], address(&edge))).collect()
     })
     .await;
-    beside(&mesh, &mut crowd, "the same from one address", async || {
-        (0..RUDE).map(|_| be_rude([127, 0, 2, 1], address(&edge))).collect()
+    beside(&mesh, &mut crowd, "requests without a token, from one address", async || {
+        (0..FLOODERS).map(|_| flood_requests([127, 0, 2, 1], address(&edge))).collect()
     })
     .await;
-    beside(&mesh, &mut crowd, "200 connections that say nothing", async || {
-        (0..SILENT).map(|n| be_silent([127, 0, 3, n], address(&edge))).collect()
+    beside(&mesh, &mut crowd, "200 idle connections", async || {
+        (0..SILENT).map(|n| stay_idle([127, 0, 3, n], address(&edge))).collect()
     })
     .await;
     crowd.has_lost_nothing().await;

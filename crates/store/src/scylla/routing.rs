@@ -1,4 +1,4 @@
-//! Whom an operation concerns: at which consistency it is asked, and by which coordinators.
+//! Request routing: the consistency level and the coordinators of each operation.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,30 +14,30 @@ use wire::{Durability, RegionId, ShardId, ZoneId};
 use super::ScyllaOptions;
 use crate::contract::StoreError;
 
-/// A coordinator that is silent for so long is asked no more alone: another one gets the same
-/// request.
+/// If a coordinator has not responded after this time, the request is also sent to another
+/// coordinator.
 pub(super) const SPECULATION_AFTER: Duration = Duration::from_millis(150);
-/// What one request may take; the servers give up after 2 s.
+/// Client-side timeout of one request. The servers time out after 2 s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// Changes of the schema wait for every server.
+/// Timeout of schema changes, which wait for every server.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Where requests go and how much they must meet.
+/// The driver's execution profiles, which select the coordinators and the consistency level.
 pub(super) struct Profiles {
-    /// For the schema: the default of the session.
+    /// For schema operations. This is the session's default.
     pub(super) admin: ExecutionProfileHandle,
     quorum: ExecutionProfileHandle,
-    /// By the region in which a single-region shard is kept.
+    /// For single-region shards, by the region that stores the shard.
     local: HashMap<RegionId, ExecutionProfileHandle>,
-    /// Conditional writes.
+    /// For conditional writes.
     pub(super) conditional: ExecutionProfileHandle,
-    /// Reads that settle them.
+    /// For the serial reads that resolve conditional writes.
     pub(super) serial: ExecutionProfileHandle,
 }
 
 impl Profiles {
     pub(super) fn new(options: &ScyllaOptions) -> Self {
-        let own = options.datacenter(options.region).expect("the options were checked");
+        let own = options.datacenter(options.region).expect("the options were validated");
         let near = |datacenter: &str, failover: bool, consistency: Consistency| {
             ExecutionProfile::builder()
                 .load_balancing_policy(
@@ -47,8 +47,8 @@ impl Profiles {
                         .build(),
                 )
                 .consistency(consistency)
-                // The driver's own default is LOCAL_SERIAL, under which two datacenters may both
-                // decide.
+                // The driver's default is LOCAL_SERIAL, under which two datacenters could both
+                // apply a conditional write.
                 .serial_consistency(Some(SerialConsistency::Serial))
                 .retry_policy(Arc::new(FallthroughRetryPolicy::new()))
                 .request_timeout(Some(REQUEST_TIMEOUT))
@@ -80,55 +80,57 @@ impl Profiles {
     }
 }
 
-/// For one request.
+/// The execution profile and quorum size of one request.
 #[derive(Clone)]
-pub(super) struct Reach {
+pub(super) struct Routing {
     pub(super) profile: ExecutionProfileHandle,
     pub(super) zone: ZoneId,
-    /// Copies that must answer.
+    /// Number of replicas that must respond.
     pub(super) needed: usize,
 }
 
-/// For a shard at the quorum of a durability: its own or, for what one region has of it,
-/// single-region. Of that class it is read and written in the region `at`.
+/// Returns the routing for a shard at the quorum of `class`. That is the shard's own durability, or
+/// single-region to access only one region's replicas. Single-region requests go to the region
+/// `at`.
 ///
 /// # Errors
-/// [`StoreError::NotInZone`]: this and [`conditional`] are the only places that decide it, and
-/// everything that is asked passes one of them.
+/// Returns [`StoreError::NotInZone`] if a region is outside the zone. Only this function and
+/// [`conditional`] make this check, and every request passes through one of them.
 pub(super) fn of_class(
     options: &ScyllaOptions,
     profiles: &Profiles,
     (shard, class): (ShardId, Durability),
     at: RegionId,
-) -> Result<Reach, StoreError> {
+) -> Result<Routing, StoreError> {
     let zone = shard.zone;
     let regions = regions_of_zone(options, zone, shard.home)?;
     let (profile, copies) = match class {
         Durability::MultiRegion => (&profiles.quorum, regions.len() * options.copies),
         Durability::Region if regions.contains(&at) => {
-            (profiles.local.get(&at).expect("the options were checked"), options.copies)
+            (profiles.local.get(&at).expect("the options were validated"), options.copies)
         }
         Durability::Region => return Err(StoreError::NotInZone { region: at, zone }),
     };
-    Ok(Reach { profile: profile.clone(), zone, needed: copies / 2 + 1 })
+    Ok(Routing { profile: profile.clone(), zone, needed: copies / 2 + 1 })
 }
 
-/// For a conditional write about a region, whatever the durability.
+/// Returns the routing for a conditional write that refers to the region `about`, regardless of
+/// durability.
 ///
 /// # Errors
-/// As [`of_class`].
+/// Same as [`of_class`].
 pub(super) fn conditional(
     options: &ScyllaOptions,
     profiles: &Profiles,
     zone: ZoneId,
     about: RegionId,
-) -> Result<Reach, StoreError> {
+) -> Result<Routing, StoreError> {
     let copies = regions_of_zone(options, zone, about)?.len() * options.copies;
-    Ok(Reach { profile: profiles.conditional.clone(), zone, needed: copies / 2 + 1 })
+    Ok(Routing { profile: profiles.conditional.clone(), zone, needed: copies / 2 + 1 })
 }
 
-/// The regions of the zone, if both the handle's region and the one the row is about are among
-/// them.
+/// Returns the regions of the zone, after checking that they include the handle's region and the
+/// region `about`, which the row refers to.
 fn regions_of_zone(
     options: &ScyllaOptions,
     zone: ZoneId,

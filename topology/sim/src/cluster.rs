@@ -1,14 +1,15 @@
-//! Everything that is simulated, and its time: machines, the network between them, the replicas.
-//! Each step of [`Site::step`] delivers what is due, lets every machine live for one tick, in an
-//! order drawn anew, and collects what they send.
+//! The simulated cluster: its machines, network, store replicas and virtual time. Each
+//! [`Cluster::step`] delivers the due packets, runs every machine for one tick in a new random
+//! order, and collects the packets that they send.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use core_region::Core;
 use mesh::Mesh;
+use parking_lot::MutexGuard;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -22,18 +23,18 @@ use crate::datacenters;
 use crate::fabric::Fabric;
 use crate::machine::Machine;
 use crate::mutant::{Mutant, Mutation};
-use crate::nodes::{self, Material, Part, Running, Slot};
+use crate::nodes::{self, NodeResources, NodeService, NodeSlot, RunningNode};
 use crate::timeline;
 
-/// Region of the replicas' machine; no world has a region 0.
+/// Address of the machine that runs the replicas. It is in region 0, which no world has.
 const DATACENTERS: std::net::Ipv4Addr = std::net::Ipv4Addr::new(10, 0, 0, 1);
 
-pub struct Site {
-    /// Shared material of the nodes.
-    pub material: Arc<Material>,
+pub struct Cluster {
+    /// The world, keys and certificates that the nodes share.
+    pub resources: Arc<NodeResources>,
     pub fabric: Fabric,
     pub store: Arc<Simulated>,
-    /// What nodes can do that start from now on.
+    /// The protocol features of nodes that start from now on.
     pub features: Features,
     nodes: BTreeMap<NodeId, Node>,
     clients: BTreeMap<RegionId, Machine>,
@@ -46,14 +47,14 @@ pub struct Site {
 
 struct Node {
     machine: Machine,
-    slot: Slot,
+    slot: NodeSlot,
 }
 
-impl Site {
-    /// The world's machines, powered off except the replicas'.
+impl Cluster {
+    /// Creates the machines of `world`. Only the replicas' machine is started.
     ///
     /// # Errors
-    /// When keys or runtimes cannot be made.
+    /// Fails if keys or runtimes cannot be created.
     pub fn new(
         world: &Arc<World>,
         seed: u64,
@@ -68,7 +69,7 @@ impl Site {
         let (mut fabric, hosts) = Fabric::new(rng.random(), &places, tick);
         let mut machines = places.iter().zip(hosts).map(|((ip, _), host)| (*ip, host));
         let mut machine = |name: String, seed: u64| -> anyhow::Result<Machine> {
-            let (ip, host) = machines.next().context("a host for each place")?;
+            let (ip, host) = machines.next().context("fewer hosts than machines")?;
             Ok(Machine::new(name, ip, host, seed))
         };
         let mut datacenters = machine("the store".into(), rng.random())?;
@@ -76,20 +77,20 @@ impl Site {
         let mut nodes = BTreeMap::new();
         for id in ids {
             let machine = machine(id.to_string(), rng.random())?;
-            nodes.insert(id, Node { machine, slot: Slot::default() });
+            nodes.insert(id, Node { machine, slot: NodeSlot::default() });
         }
         let mut clients = BTreeMap::new();
         for region in &world.regions {
             clients
                 .insert(region.id, machine(format!("clients of {}", region.name), rng.random())?);
         }
-        spread(world, &mut fabric);
+        configure_links(world, &mut fabric);
         let store = Arc::new(datacenters::replicas(world, rng.random()));
-        let material = Arc::new(Material::gather(Arc::clone(world))?);
+        let resources = Arc::new(NodeResources::generate(Arc::clone(world))?);
         let mutation = mutant.map(|mutant| Mutation::new(mutant, Arc::clone(&store)));
         let (features, now) = (Features::all(), Duration::ZERO);
         Ok(Self {
-            material,
+            resources,
             fabric,
             store,
             features,
@@ -103,13 +104,13 @@ impl Site {
         })
     }
 
-    /// Virtual time since the start.
+    /// Returns the virtual time since the start of the run.
     #[must_use]
     pub fn now(&self) -> Duration {
         self.now
     }
 
-    /// One tick of the world.
+    /// Advances the simulation by one tick.
     pub fn step(&mut self) {
         self.fabric.deliver_until(self.now);
         let clients = self.clients.values_mut();
@@ -126,22 +127,23 @@ impl Site {
         self.now += self.tick;
     }
 
-    /// Starts a process on a node's machine, unless one runs there.
+    /// Starts a process on a node's machine, unless it already has one.
     ///
     /// # Errors
-    /// When the world has no such node, or no runtime can be made.
+    /// Fails if the node is not in the world or its runtime cannot be created.
     pub fn start(&mut self, id: &NodeId) -> anyhow::Result<()> {
-        let life = nodes::Life { seed: self.rng.random(), features: self.features.clone() };
+        let incarnation =
+            nodes::IncarnationOptions { seed: self.rng.random(), features: self.features.clone() };
         let store = self.store_of(id.region)?;
         let node = self.nodes.get_mut(id).with_context(|| format!("no node {id}"))?;
         if node.machine.is_on() {
             return Ok(());
         }
-        self.fabric.set_dark(node.machine.ip, false);
+        self.fabric.set_disconnected(node.machine.ip, false);
         let main = nodes::main(
-            Arc::clone(&self.material),
+            Arc::clone(&self.resources),
             id.clone(),
-            life,
+            incarnation,
             store,
             Arc::clone(&node.slot),
         );
@@ -149,92 +151,95 @@ impl Site {
         Ok(())
     }
 
-    /// Kills the process; `dark`: and its machine.
-    pub fn kill(&mut self, id: &NodeId, dark: bool) {
-        self.material.set_open(id, false);
+    /// Kills a node's process. If `disconnected` is set, its machine is powered off too and sends
+    /// no TCP resets.
+    pub fn kill(&mut self, id: &NodeId, disconnected: bool) {
+        self.resources.set_open(id, false);
         let Some(node) = self.nodes.get_mut(id) else { return };
-        if dark {
-            self.fabric.set_dark(node.machine.ip, true);
+        if disconnected {
+            self.fabric.set_disconnected(node.machine.ip, true);
         }
-        let running = node.slot.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let running = node.slot.lock().take();
         if let Some(running) = &running {
             running.mesh.crash();
         }
         node.machine.kill(&self.fabric);
     }
 
-    /// Cuts a living node from all others and from clients, or lets it in again. The store is not
-    /// cut.
+    /// Isolates a live node from all other nodes and clients, or reconnects it. It can still reach
+    /// the store.
     pub fn shut_out(&mut self, id: &NodeId, is_out: bool) {
         let Some(node) = self.nodes.get(id) else { return };
         if node.machine.is_on() {
-            self.fabric.set_dark(node.machine.ip, is_out);
+            self.fabric.set_disconnected(node.machine.ip, is_out);
         }
     }
 
-    /// A node's machine.
+    /// Returns a node's machine.
     pub fn machine(&mut self, id: &NodeId) -> Option<&mut Machine> {
         self.nodes.get_mut(id).map(|node| &mut node.machine)
     }
 
-    /// The machine of a region's clients.
+    /// Returns the machine that runs a region's clients.
     pub fn clients(&mut self, region: RegionId) -> Option<&mut Machine> {
         self.clients.get_mut(&region)
     }
 
-    /// Starts the process of a region's clients.
+    /// Starts the process that runs a region's clients.
     ///
     /// # Errors
-    /// When the world has no such region, or no runtime can be made.
+    /// Fails if the region is not in the world or the runtime cannot be created.
     pub fn start_clients(&mut self, region: RegionId) -> anyhow::Result<()> {
-        let machine = self.clients.get_mut(&region).context("a region of the world")?;
+        let machine = self.clients.get_mut(&region).context("the region is not in the world")?;
         Ok(machine.start(&self.fabric, async {})?)
     }
 
-    /// The running node, once started and while alive.
+    /// Returns the node if it has finished starting and has not been killed.
     #[must_use]
-    pub fn running(&self, id: &NodeId) -> Option<MutexGuard<'_, Option<Running>>> {
+    pub fn running(&self, id: &NodeId) -> Option<MutexGuard<'_, Option<RunningNode>>> {
         let node = self.nodes.get(id).filter(|node| node.machine.is_on())?;
-        let slot = node.slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let slot = node.slot.lock();
         slot.is_some().then_some(slot)
     }
 
-    /// The live nodes.
+    /// Returns the nodes that have a process, running or paused.
     pub fn alive(&self) -> impl Iterator<Item = &NodeId> {
         self.nodes.iter().filter(|(_, node)| node.machine.is_on()).map(|(id, _)| id)
     }
 
-    /// The nodes of a region.
+    /// Returns the nodes of a region.
     #[must_use]
     pub fn nodes_of(&self, region: RegionId) -> Vec<NodeId> {
         self.nodes.keys().filter(|node| node.region == region).cloned().collect()
     }
 
-    /// The running cores, each with its mesh handle.
+    /// Returns the running cores, each with its mesh handle.
     pub fn cores(&self) -> impl Iterator<Item = (&NodeId, Mesh, Core)> {
         let running = self.nodes.iter().filter(|(_, node)| node.machine.is_running());
         running.filter_map(|(id, _)| match self.running(id)?.as_ref()? {
-            Running { mesh, part: Part::Core(core) } => Some((id, mesh.clone(), core.clone())),
-            Running { part: Part::Edge(_), .. } => None,
+            RunningNode { mesh, service: NodeService::Core(core) } => {
+                Some((id, mesh.clone(), core.clone()))
+            }
+            RunningNode { service: NodeService::Edge(_), .. } => None,
         })
     }
 
-    /// The highest number of tasks on one node, and the node.
+    /// Returns the highest number of tasks on any node, and that node.
     #[must_use]
     pub fn most_tasks(&self) -> Option<(usize, &NodeId)> {
         self.nodes.iter().map(|(id, node)| (node.machine.tasks(), id)).max()
     }
 
-    /// A region's view of the replicas, read on the replicas' own machine.
+    /// Returns a region's store handle, whose operations run on the replicas' machine.
     ///
     /// # Errors
-    /// When the replicas do not run.
+    /// Fails if the replicas' machine is not running.
     pub fn store_of(&self, region: RegionId) -> anyhow::Result<Arc<dyn Store>> {
-        let there = self.datacenters.handle().context("the replicas run")?;
+        let there = self.datacenters.handle().context("the replicas are not running")?;
         Ok(datacenters::remote(region, self.store.store(region), there, self.mutation.clone()))
     }
 
-    /// Ends all processes before the network below their sockets goes.
+    /// Kills all processes, so that their sockets are closed before the network is dropped.
     pub fn teardown(mut self) {
         let ids: Vec<NodeId> = self.nodes.keys().cloned().collect();
         for id in ids {
@@ -245,20 +250,20 @@ impl Site {
         }
     }
 
-    /// The runtime for reads of the replicas from outside.
+    /// Returns the runtime of the replicas' machine, for reading them directly.
     #[must_use]
-    pub fn beside_the_store(&self) -> Option<tokio::runtime::Handle> {
+    pub fn store_runtime(&self) -> Option<tokio::runtime::Handle> {
         self.datacenters.handle()
     }
 }
 
-/// The distances of the world.
-fn spread(world: &World, fabric: &mut Fabric) {
+/// Applies the world's delays and loss rates to the network.
+fn configure_links(world: &World, fabric: &mut Fabric) {
     for a in &world.regions {
         for b in world.regions.iter().filter(|b| b.id != a.id) {
-            fabric.change_way(a.id, b.id, |way| {
-                way.delay = world.delay(a.id, b.id);
-                way.loss = world.loss(a.id, b.id);
+            fabric.update_link(a.id, b.id, |link| {
+                link.delay = world.delay(a.id, b.id);
+                link.loss = world.loss(a.id, b.id);
             });
         }
     }

@@ -1,4 +1,4 @@
-//! The node around a service.
+//! The node resources that services use.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,11 +23,11 @@ use crate::egress::Egress;
 use crate::owners::{ANSWER_TIMEOUT, Owners, unavailable};
 use crate::table::Table;
 
-/// Conversations whose tenant is remembered.
+/// Maximum number of conversations whose tenant is cached.
 const TENANTS_MAX: usize = 65_536;
 
-/// See the fields of [`Site`].
-pub struct SiteOptions {
+/// Arguments of [`ServiceContext::new`]. The fields are described on [`ServiceContext`].
+pub struct ServiceContextOptions {
     pub world: Arc<World>,
     pub mesh: Mesh,
     pub store: Arc<dyn Store>,
@@ -37,40 +37,43 @@ pub struct SiteOptions {
     pub config_dir: PathBuf,
 }
 
-/// What all services of a node share. Cheap to clone.
+/// The resources shared by all services of a node. Cheap to clone.
 #[derive(Clone)]
-pub struct Site {
+pub struct ServiceContext {
     pub world: Arc<World>,
     pub node: NodeId,
     pub store: Arc<dyn Store>,
     pub net: Arc<dyn Net>,
-    /// They stop with the node.
+    /// The services' tasks, which stop when the node stops.
     pub tasks: Tasks,
     pub egress: Egress,
-    /// For the files of services. It may not exist yet, and other nodes of the region may share it.
+    /// Directory for the services' files. It may not exist yet, and other nodes of the region may
+    /// share it.
     pub dir: PathBuf,
-    /// Paths in the configuration are relative to it.
+    /// Base directory for relative paths in the configuration.
     pub config_dir: PathBuf,
     pub(crate) mesh: Mesh,
     owners: Arc<Owners>,
     tenants: Arc<Cache<ConversationId, TenantId>>,
 }
 
-impl Site {
-    /// Call it inside the node's runtime.
+impl ServiceContext {
+    /// Creates the context. Must be called inside the node's runtime.
     #[must_use]
-    pub fn new(options: SiteOptions) -> Self {
-        let SiteOptions { world, mesh, store, net, egress, dir, config_dir } = options;
+    pub fn new(options: ServiceContextOptions) -> Self {
+        let ServiceContextOptions { world, mesh, store, net, egress, dir, config_dir } = options;
         let (node, tasks) = (mesh.node().clone(), Tasks::new("services"));
         let owners = Arc::new(Owners::new(world.clone(), mesh.clone(), tasks.clone()));
         let tenants = Arc::new(Cache::new(TENANTS_MAX, Duration::MAX));
         Self { world, node, store, net, tasks, egress, dir, config_dir, mesh, owners, tenants }
     }
 
-    /// Sends a command to the conversation's owner. Dropped, it may still be committed.
+    /// Sends a command to the conversation's owner. The command may still be committed if the
+    /// future is dropped.
     ///
     /// # Errors
-    /// The owner's refusal. `home_unavailable` after 10 s: the outcome is unknown.
+    /// Returns the owner's error, or `home_unavailable` after 10 s, in which case the outcome is
+    /// unknown.
     pub async fn command(
         &self,
         conversation: ConversationId,
@@ -80,10 +83,11 @@ impl Site {
         self.owners.command(conversation, actor, command.into()).await
     }
 
-    /// Asks the conversation's owner. Without an actor it checks neither tenant nor membership.
+    /// Sends a query to the conversation's owner. Without an actor, the owner checks neither tenant
+    /// nor membership.
     ///
     /// # Errors
-    /// As [`Site::command`].
+    /// Same as [`ServiceContext::command`].
     pub async fn query(
         &self,
         conversation: ConversationId,
@@ -93,7 +97,7 @@ impl Site {
         self.owners.query(conversation, actor, query).await
     }
 
-    /// Calls a service, here or at another node.
+    /// Calls a service on this node or on another.
     ///
     /// # Errors
     /// See [`calls::call`].
@@ -103,37 +107,39 @@ impl Site {
         Ok(Reply { status, headers, body })
     }
 
-    /// The committed frames of any shard of a zone of this region: see [`consumer::follow`]. The
+    /// Streams the committed frames of any shard in this region's zones ([`consumer::follow`]). The
     /// stream ends only when the node stops.
     #[must_use]
     pub fn follow(&self, shard: ShardId, from: Option<Position>) -> BoxStream<'static, Followed> {
         consumer::follow(self.store.clone(), shard, from, &self.tasks)
     }
 
-    /// The table that belongs to a zone and to no tenant.
+    /// Returns the zone's own table, which belongs to no tenant.
     pub(crate) fn zone_table(&self, zone: ZoneId) -> Table {
         let id = self.world.zone_table_id(zone);
         Table::new(self.owners.clone(), id, shard_client::system_actor(), "zone")
     }
 
-    /// A tenant's table of this name. It exists from its first write.
+    /// Returns the tenant's table with this name. The first write creates it.
     #[must_use]
     pub fn table(&self, tenant: &TenantId, name: &str) -> Table {
         let actor = Actor { tenant: tenant.clone(), ..shard_client::system_actor() };
         Table::new(self.owners.clone(), self.world.table_id(tenant, name), actor, name)
     }
 
-    /// The table in a user's own stream. All services share it, each under a prefix.
+    /// Returns the table in a user's own stream. All services share it, each with its own key
+    /// prefix.
     #[must_use]
     pub fn user_table(&self, tenant: &TenantId, user: &UserId) -> Table {
         let actor = Actor { tenant: tenant.clone(), user: user.clone(), device: None };
         Table::new(self.owners.clone(), self.world.user_stream_id(tenant, user), actor, "")
     }
 
-    /// Parses an id that a client gave. Only the conversation's owner knows its tenant and members.
+    /// Parses a conversation id supplied by a client. Tenant and membership are not verified,
+    /// because only the conversation's owner knows them.
     ///
     /// # Errors
-    /// `not_found` unless it can be a chat in the tenant's zone.
+    /// `not_found` unless the id is valid for a chat in the tenant's zone.
     pub fn conversation(&self, tenant: &TenantId, text: &str) -> Result<ConversationId, Refusal> {
         let zone = self.world.tenancy(tenant).map(|tenancy| tenancy.zone);
         let id = text.parse::<ConversationId>().ok();
@@ -143,11 +149,11 @@ impl Site {
         .ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such conversation"))
     }
 
-    /// The tenant of a change. Not for `Listed`, `Blocked` or a move: their conversation may never
-    /// have been created.
+    /// Returns the tenant that a change belongs to. Must not be called for `Listed`, `Blocked` or a
+    /// move, because their conversation may never have been created.
     ///
     /// # Errors
-    /// `home_unavailable` when the conversation's rows cannot be read within 10 s.
+    /// `home_unavailable` if the conversation's rows cannot be read within 10 s.
     pub async fn tenant_of(&self, change: &Change) -> Result<TenantId, Refusal> {
         if let Event::Stored(stored) = &change.event {
             return Ok(stored.tenant.clone());
@@ -161,7 +167,7 @@ impl Site {
         self.tenant_of_chat(change.conversation).await
     }
 
-    /// As [`Site::tenant_of`], for a conversation that is known to exist.
+    /// Like [`ServiceContext::tenant_of`], for a conversation that is known to exist.
     pub async fn tenant_of_chat(&self, id: ConversationId) -> Result<TenantId, Refusal> {
         let load = async {
             let read = Box::pin(self.read_tenant(id));
@@ -170,7 +176,7 @@ impl Site {
         self.tenants.get(id, load).await
     }
 
-    /// Reads until the conversation's first change is projected.
+    /// Polls the store until the conversation's first change is projected.
     async fn read_tenant(&self, id: ConversationId) -> TenantId {
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
         loop {

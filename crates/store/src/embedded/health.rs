@@ -1,46 +1,49 @@
-//! Looks after the replicas, once a second: how much room is left on a disk, whether a folder is
-//! still the one that is served from, and whether a replica that stopped by itself can come back.
+//! Health checks of the replicas, run once per second: free disk space, whether the directory is
+//! still the one that was opened, and whether a failed replica can be reopened.
 //!
-//! **Room.** Below the reserve a replica asks for nothing new ([`Disk::is_short`],
-//! [`Store::refuses`](crate::Store::refuses)), while the engine still has room for what it must
-//! write: its tables, leases, marks. It asks again an eighth above the reserve.
+//! **Free space.** Below the reserve, a replica signals that new writes should be rejected
+//! ([`Disk::is_short`], [`Store::refuses`](crate::Store::refuses)). The engine then still has space
+//! for the tables, leases and marks that it must write. New writes are accepted again when the free
+//! space exceeds the reserve by one eighth.
 //!
-//! **Coming back.** A replica that could not write holds everything that it has confirmed. So once
-//! a probe can be written and synced it is closed, opened as after a crash, and catches up from the
-//! others. Where its folder is gone, it is a replica that has lost everything
-//! ([`recover`](super::recover)): the others fill it, if they must have all that it confirmed. Where
-//! its disk is not mounted, its files are let go, so that an operator can check the disk, and it
-//! waits until there is one.
+//! **Recovery.** A replica that failed to write still holds everything it confirmed. Once a probe
+//! file can be written and synced, the replica is closed and reopened as after a crash, and catches
+//! up from the other replicas. If its directory is gone, it is treated as having lost everything
+//! ([`recover`](super::recover)), and is refilled from the other replicas if they are guaranteed to
+//! have everything it confirmed. If its disk is unmounted, it closes its files, so that an operator
+//! can check the disk, and waits until a disk is mounted.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use wire::RegionId;
 
+use super::RegionState;
 use super::assess::{Assessment, Loss};
 use super::engine::Engine;
 use super::highwater::HighWaterMark;
-use super::recover::{self, Opened, Tried};
+use super::recover::{self, OpenAttempt, Opened};
+use super::region_replica::{RegionReplica, Shared};
 use super::report::OpenError;
-use super::site::{RegionState, Shared, Site};
 
-/// Between two tries to open a replica again, at first; it doubles.
+/// Initial delay between attempts to reopen a replica. It doubles after each failure.
 const TRY_AGAIN: Duration = Duration::from_secs(1);
 const TRY_AGAIN_MAX: Duration = Duration::from_secs(30);
-/// What a probe writes.
+/// Size of the probe file in bytes.
 const PROBE_BYTES: usize = 64 * 1024;
 
-/// The least that must be left on the disk of a replica.
+/// The minimum free space on a replica's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reserve {
-    /// Bytes. Default: 256 MiB.
+    /// The reserve in bytes. Default: 256 MiB.
     pub bytes: u64,
-    /// Of the size of the file system, where that is less. Default: 5.
+    /// The reserve as a percentage of the file system's size. The smaller of the two applies.
+    /// Default: 5.
     pub percent: u64,
 }
 
@@ -50,20 +53,20 @@ impl Default for Reserve {
     }
 }
 
-/// How a replica is.
+/// The health of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
-    /// Whether it serves.
+    /// Whether the replica is serving.
     pub state: RegionState,
-    /// What is left on its disk; none: not known.
+    /// Free space on the replica's disk, or `None` if unknown.
     pub free_bytes: Option<u64>,
-    /// Below this it takes nothing new.
+    /// New writes are rejected when the free space is below this.
     pub reserve_bytes: u64,
-    /// Why it takes nothing new, in words for people.
+    /// Human-readable reason why new writes are rejected, if they are.
     pub trouble: Option<String>,
 }
 
-/// What is known of the disk of a replica.
+/// The latest free-space measurement of a replica's disk.
 #[derive(Debug)]
 pub(super) struct Disk {
     free: AtomicU64,
@@ -96,12 +99,12 @@ impl Disk {
         self.short.store(free < enough, Ordering::Release);
     }
 
-    /// Whether less is left than the reserve.
+    /// Returns whether the free space has fallen below the reserve.
     pub(super) fn is_short(&self) -> bool {
         self.short.load(Ordering::Acquire)
     }
 
-    /// None: not known.
+    /// Returns the free space in bytes, or `None` if unknown.
     fn free(&self) -> Option<u64> {
         Some(self.free.load(Ordering::Acquire)).filter(|&free| free != UNKNOWN)
     }
@@ -111,7 +114,7 @@ impl Disk {
     }
 }
 
-/// When a replica that stopped is tried next.
+/// Backoff state for reopening a failed replica.
 #[derive(Debug)]
 pub(super) struct Retry {
     next: Instant,
@@ -124,27 +127,29 @@ impl Default for Retry {
     }
 }
 
-/// What a replica had confirmed, and in which file it said so.
+/// The high-water mark of a stopped replica, and the device and inode of the file it was written
+/// to.
 #[derive(Clone, Debug)]
-pub(super) struct Held {
+pub(super) struct ConfirmedState {
     pub(super) mark: HighWaterMark,
     pub(super) file: (u64, u64),
 }
 
-impl Site {
-    /// Why it takes nothing new.
+impl RegionReplica {
+    /// Returns the reason why new writes are rejected, if they are.
     pub(super) fn refuses(&self) -> Option<String> {
         if !self.disk.is_short() && !self.has_failed() {
             return None;
         }
         let name = &self.name;
         if let RegionState::Failed(why) = self.state() {
-            return Some(format!("the copy in {name} cannot be written: {why}"));
+            return Some(format!("the replica in {name} cannot be written: {why}"));
         }
         let (free, reserve) = (self.disk.free().unwrap_or(0), self.disk.reserve());
         self.disk.is_short().then(|| {
             format!(
-                "the disk of the copy in {name} is full: {} MiB are left, and {} are kept free",
+                "the disk of the replica in {name} is full: {} MiB are free, and {} MiB are \
+                 reserved",
                 free >> 20,
                 reserve.div_ceil(1 << 20)
             )
@@ -160,14 +165,15 @@ impl Site {
         }
     }
 
-    /// Whether the files that it writes are no longer those of its folder: nothing would tell it.
+    /// Returns whether the open files have been removed from the replica's directory or replaced.
+    /// Writes to such files would not fail.
     fn is_gone(&self) -> bool {
         let Some(open) = self.file() else { return false };
         let found = fs::metadata(self.dir.join("commits"));
         found.is_err() || found.is_ok_and(|found| (found.dev(), found.ino()) != open)
     }
 
-    /// Whether its disk takes a write.
+    /// Writes and syncs a probe file to test whether the disk is writable.
     fn probe(&self) -> io::Result<()> {
         if !self.dir.try_exists()? {
             return Ok(());
@@ -181,8 +187,8 @@ impl Site {
 }
 
 impl Shared {
-    /// One look at every replica.
-    pub(super) fn look_after(&self) {
+    /// Checks every replica once.
+    pub(super) fn check_health(&self) {
         for site in self.sites() {
             site.disk.measure(&site.dir, self.reserve());
             match site.state() {
@@ -192,17 +198,17 @@ impl Shared {
                         tracing::error!(
                             region = site.region.0,
                             why,
-                            "the copy of this region stopped, waiting for its disk"
+                            "replica stopped, waiting for its disk to be mounted"
                         );
                     }
                     site.kill(RegionState::Failed(why));
                 }
                 RegionState::Open if site.is_gone() => {
-                    let why = "its folder is gone, or another one is in its place".to_owned();
+                    let why = "its directory was removed or replaced".to_owned();
                     tracing::error!(
                         region = site.region.0,
                         why,
-                        "the copy of this region stopped, filling it from the others"
+                        "replica stopped, refilling it from the other regions"
                     );
                     site.kill(RegionState::Failed(why));
                 }
@@ -212,8 +218,8 @@ impl Shared {
         }
     }
 
-    fn try_again(&self, site: &Site, why: String) {
-        let mut retry = site.retry.lock().unwrap_or_else(PoisonError::into_inner);
+    fn try_again(&self, site: &RegionReplica, why: String) {
+        let mut retry = site.retry.lock();
         if Instant::now() < retry.next || site.disk.is_short() || site.probe().is_err() {
             return;
         }
@@ -228,14 +234,14 @@ impl Shared {
             Ok(()) => {
                 *retry = Retry::default();
                 site.behind.store(true, Ordering::Release);
-                tracing::info!(region = site.region.0, "the copy of this region is back");
+                tracing::info!(region = site.region.0, "replica recovered");
             }
             Err(why) => {
                 tracing::warn!(
                     region = site.region.0,
                     why,
                     again_s = retry.wait.as_secs(),
-                    "the copy of this region cannot be opened, trying again"
+                    "failed to reopen the replica, retrying"
                 );
                 site.kill(RegionState::Failed(why));
                 retry.next = Instant::now() + retry.wait;
@@ -244,27 +250,26 @@ impl Shared {
         }
     }
 
-    /// Opens a replica that does not serve, unless its state is another meanwhile than the caller
-    /// has seen.
+    /// Reopens a stopped replica, unless its state no longer satisfies `seen`.
     pub(super) fn reopen(
         &self,
-        site: &Site,
+        site: &RegionReplica,
         seen: fn(&RegionState) -> bool,
     ) -> Result<(), OpenError> {
-        let _one = site.opening.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one = site.opening.lock();
         if !seen(&site.state()) {
             return Ok(());
         }
-        let recover = self.recover_site(site);
+        let recover = self.recovery_of(site);
         let mut assessment = recover.assess()?;
         if let Some(held) = site.held() {
             if is_same(site, &held, &assessment.high_water) {
-                // The side file may be a second old when the disk went away.
+                // The high-water file may have been up to a second stale when the disk failed.
                 let synced = &mut assessment.high_water.synced;
                 *synced = held.mark.synced.max(*synced);
             } else {
                 assessment.high_water = held.mark;
-                let what = "its folder is not the one that it was served from";
+                let what = "its directory was replaced while it was open";
                 assessment.loss = Some(Loss::of_everything(site.dir.join("store"), what));
             }
         }
@@ -274,8 +279,8 @@ impl Shared {
             .filter_map(|other| Some((other.region, other.engine().ok()?)))
             .collect();
         let mut opened = match recover.open_whole(assessment)? {
-            Tried::Whole(opened) => opened,
-            Tried::Lost(assessment, loss) => heal(&recover, &assessment, &loss, &others)?,
+            OpenAttempt::Intact(opened) => opened,
+            OpenAttempt::Lost(assessment, loss) => heal(&recover, &assessment, &loss, &others)?,
         };
         let io = |source| OpenError::Io { name: site.name.clone(), what: "starting", source };
         opened.highwater.rewrite(|high_water| high_water.clean = false).map_err(io)?;
@@ -283,8 +288,9 @@ impl Shared {
     }
 }
 
-/// A disk that was mounted again may have another number than before.
-fn is_same(site: &Site, held: &Held, found: &HighWaterMark) -> bool {
+/// Returns whether the high-water file is the one that the replica last used. A remounted disk may
+/// have a different device number.
+fn is_same(site: &RegionReplica, held: &ConfirmedState, found: &HighWaterMark) -> bool {
     let file = fs::metadata(site.dir.join("commits"));
     file.is_ok_and(|file| {
         let now = (file.dev(), file.ino());
@@ -293,7 +299,7 @@ fn is_same(site: &Site, held: &Held, found: &HighWaterMark) -> bool {
 }
 
 fn heal(
-    site: &recover::Site<'_>,
+    site: &recover::Recovery<'_>,
     assessment: &Assessment,
     loss: &Loss,
     others: &[(RegionId, Arc<Engine>)],
@@ -310,9 +316,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_takes_again_only_when_there_is_more_than_the_reserve() {
+    fn a_full_disk_accepts_writes_again_only_well_above_the_reserve() {
         let disk = Disk::new();
-        assert!(!disk.is_short(), "nobody has looked");
+        assert!(!disk.is_short(), "not measured yet");
         for (free, short) in [(100, false), (99, true), (110, true), (112, false), (100, false)] {
             disk.learn(free, 100);
             assert_eq!(disk.is_short(), short, "{free}");

@@ -1,0 +1,137 @@
+//! Watch requests to the shard owner, and the handling of their responses.
+
+use wire::{Epoch, UserId};
+
+use super::Watched;
+use crate::delivery::subscriber::Waiting;
+use crate::delivery::{ChangePosition, Delivered, Effect, StartAt, Subscriber};
+use crate::edge_cursor::EdgeCursor;
+
+/// The parameters of a watch request to the shard owner.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WatchRequest {
+    pub after_ver: Option<u64>,
+    /// The epoch of the change `after_ver`.
+    pub after_epoch: Option<Epoch>,
+    /// Users whose membership the owner must check, sorted.
+    pub users: Vec<UserId>,
+    /// Whether more users remain to be checked.
+    pub more: bool,
+}
+
+impl<S: Subscriber, E: Delivered> Watched<S, E> {
+    /// Builds watch request `rid`, which includes at most `most` users.
+    pub fn ask(&mut self, rid: u64, most: usize) -> WatchRequest {
+        let start = self.cursor.as_ref().map(EdgeCursor::last).or_else(|| self.first_start());
+        let after_ver = start.filter(|_| !self.established);
+        self.established = true;
+        if self.cursor.is_none() {
+            self.cursor = after_ver.map(|ver| EdgeCursor::after(ver, None));
+        }
+        let after_epoch =
+            self.cursor.as_ref().filter(|_| after_ver.is_some()).and_then(EdgeCursor::epoch);
+        let is_unasked = |waiting: &&mut Waiting<S>| {
+            waiting.asked.is_none() && matches!(waiting.from, StartAt::Now { .. })
+        };
+        let mut unasked = self.waiting.iter_mut().filter(is_unasked);
+        let mut users = Vec::new();
+        for waiting in unasked.by_ref().take(most) {
+            waiting.asked = Some(rid);
+            users.push(waiting.who.user().clone());
+        }
+        let more = unasked.next().is_some();
+        users.sort_unstable();
+        users.dedup();
+        WatchRequest { after_ver, after_epoch, users, more }
+    }
+
+    /// Returns the start of the first watch: the earliest position requested by a pending
+    /// subscriber.
+    fn first_start(&self) -> Option<u64> {
+        let start = |waiting: &Waiting<S>| match waiting.from {
+            StartAt::After(ver) => Some(ver),
+            StartAt::Now { .. } => None,
+        };
+        self.waiting.iter().filter_map(start).min()
+    }
+
+    /// Handles the owner's response to watch request `rid`. `is_member` reports the membership of
+    /// the users in that request.
+    pub fn answered(
+        &mut self,
+        rid: u64,
+        head: ChangePosition,
+        head_epoch: Option<Epoch>,
+        is_member: impl Fn(&UserId) -> bool,
+    ) -> Vec<Effect<S>> {
+        let cursor = self.cursor.get_or_insert_with(|| EdgeCursor::after(head.ver, head_epoch));
+        // Changes also arrive through a relay and may overtake the response. That is not the case
+        // if the head has a newer epoch: then the changes delivered here were lost with a region.
+        let is_ahead = head.ver < cursor.last()
+            && head_epoch.zip(cursor.epoch()).is_some_and(|(head, last)| head <= last);
+        let cursor = cursor.last();
+        self.head_ver = head.ver;
+        if head.ver == cursor {
+            self.place.get_or_insert(head);
+        }
+        let mut effects = Vec::new();
+        for mut waiting in self.take_waiting(rid) {
+            waiting.who.answered();
+            // A subscriber added by `join` was a member at that point. A later removal arrives as a
+            // change of the conversation.
+            if matches!(waiting.from, StartAt::Now { .. }) && !is_member(waiting.who.user()) {
+                match waiting.readds.after(0) {
+                    Some(ver) => waiting.from = StartAt::After(ver),
+                    None => {
+                        effects.push(Effect::Detached(waiting.who));
+                        continue;
+                    }
+                }
+            }
+            // A backfill may encounter a removal that precedes the current membership.
+            if let StartAt::Now { at_ver } = waiting.from
+                && (3..=head.ver).contains(&at_ver)
+            {
+                waiting.readds.note(at_ver - 1);
+            }
+            // A user who was a member at the head may have been removed since, so replay the later
+            // changes.
+            if is_ahead && let StartAt::Now { at_ver } = waiting.from {
+                waiting.from = StartAt::After(head.ver.max(at_ver.saturating_sub(1)));
+            }
+            effects.extend(self.subscribe(waiting, cursor, Some(head)));
+        }
+        self.pause_pending(&mut effects);
+        effects
+    }
+
+    /// Returns the subscribers waiting for the response to watch request `rid`.
+    pub fn asked_by(&self, rid: u64) -> impl Iterator<Item = &S> {
+        self.waiting.iter().filter(move |waiting| waiting.asked == Some(rid)).map(|it| &it.who)
+    }
+
+    /// Removes and returns the pending subscribers affected by the response to watch request `rid`.
+    fn take_waiting(&mut self, rid: u64) -> Vec<Waiting<S>> {
+        let concerns = |waiting: &mut Waiting<S>| {
+            waiting.asked == Some(rid) || matches!(waiting.from, StartAt::After(_))
+        };
+        self.waiting.extract_if(.., concerns).collect()
+    }
+
+    /// Handles a response that the conversation does not exist, by detaching the affected
+    /// subscribers.
+    pub fn refused(&mut self, rid: u64) -> Vec<Effect<S>> {
+        let refused = self.take_waiting(rid).into_iter().map(|mut waiting| {
+            waiting.who.answered();
+            Effect::Detached(waiting.who)
+        });
+        refused.collect()
+    }
+
+    /// Handles a temporary failure of watch request `rid`. The request must be sent again.
+    pub fn put_off(&mut self, rid: u64) {
+        let named = self.waiting.iter_mut().filter(|waiting| waiting.asked == Some(rid));
+        named.for_each(|waiting| waiting.asked = None);
+        self.established = false;
+    }
+}

@@ -1,0 +1,58 @@
+//! Records feedback from peers about this node: that they consider it dead, or that a newer
+//! incarnation of it is running.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use tokio::time::Instant;
+use wire::NodeId;
+
+/// Feedback older than this is ignored.
+const FEEDBACK_TTL: Duration = Duration::from_secs(5);
+
+/// Recent feedback from peers about this node.
+#[derive(Debug, Default)]
+pub(crate) struct PeerFeedback {
+    state: Mutex<FeedbackState>,
+}
+
+#[derive(Debug, Default)]
+struct FeedbackState {
+    dead: BTreeMap<NodeId, Instant>,
+    outlived: Option<(Instant, String)>,
+}
+
+impl PeerFeedback {
+    fn lock(&self) -> MutexGuard<'_, FeedbackState> {
+        self.state.lock()
+    }
+
+    /// Records that a peer has declared this node dead.
+    pub(crate) fn dead(&self, peer: &NodeId) {
+        self.lock().dead.insert(peer.clone(), Instant::now());
+    }
+
+    /// Records that a peer rejected this node because a newer incarnation of it is connected.
+    pub(crate) fn outlived(&self, why: String) {
+        self.lock().outlived = Some((Instant::now(), why));
+    }
+
+    /// Returns the peers that have recently declared this node dead.
+    pub(crate) fn held_dead_by(&self) -> Vec<NodeId> {
+        let mut state = self.lock();
+        state.dead.retain(|_, at| at.elapsed() < FEEDBACK_TTL);
+        state.dead.keys().cloned().collect()
+    }
+
+    /// Returns the rejection message if a peer has recently rejected this node in favor of a newer
+    /// incarnation.
+    pub(crate) fn is_outlived(&self) -> Option<String> {
+        let state = self.lock();
+        state
+            .outlived
+            .as_ref()
+            .filter(|(at, _)| at.elapsed() < FEEDBACK_TTL)
+            .map(|(_, why)| why.clone())
+    }
+}
