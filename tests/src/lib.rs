@@ -8,6 +8,11 @@
 //! - [`replay`] replays and verifies real chat logs.
 //! - [`terminal`] runs a program in a pseudo-terminal.
 //! - [`cut`] kills a process between two file system modifications.
+//! - [`media`] is a raw client for the media routes.
+//! - [`push`] runs push receivers and collects their notifications.
+//! - [`soak`] injects random faults into a deployment under load.
+//!
+//! A *story* is an end-to-end test that drives the `hearth` binary.
 
 #![allow(
     clippy::unwrap_used,
@@ -74,8 +79,8 @@ pub fn seed() -> u64 {
     seed
 }
 
-/// Returns whether node is installed and `tests/all` has installed the npm packages and built the
-/// TypeScript SDK. Reports a skipped test if not.
+/// Returns whether Node.js is installed and `tests/all` has installed the npm packages and built
+/// the TypeScript SDK. Reports a skipped test if not.
 #[must_use]
 pub fn has_node() -> bool {
     let sdk = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node_modules/@hearth/client/dist");

@@ -1,5 +1,6 @@
 //! Schedules when the receipts of a shard are committed to the log and announced to watchers during
-//! one term. The rules are in [`conversation::receipts`].
+//! one term (the period in which one owner serves the shard). The rules are in
+//! [`conversation::receipts`].
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::feed::Feed;
 /// How long receipts are batched before they are committed. An otherwise idle shard commits all its
 /// receipts once per second, and a busy shard has few receipts per frame.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
-/// See [`Announcer`].
+/// The interval at which the [`Announcer`] releases the announcements that it has rate-limited.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
@@ -43,6 +44,7 @@ impl Receipts {
     ) {
         let Signal::Receipt { read, seq, private } = *signal else { return };
         if entry.conversation.served_from(shard).is_err() {
+            // The conversation is in another shard, or is moving to one.
             return;
         }
         let reported = ReportedReceipt { read, seq, private };
@@ -83,15 +85,15 @@ impl Receipts {
         [self.commit_at, self.announce_at].into_iter().flatten().min()
     }
 
-    /// Releases all batched receipts to the next frames, and returns the number of frames that they
-    /// need.
+    /// Ends the current batch without waiting for its deadline, and queues its receipts for the
+    /// next log frames. Returns the number of frames needed to write all queued receipts.
     pub(super) fn hurry(&mut self) -> usize {
         self.commit_at = None;
         self.uncommitted.release()
     }
 
-    /// Returns whether released receipts are waiting, which requires a frame even if there are no
-    /// changes.
+    /// Returns whether receipts are queued for the log. If so, the owner must write a frame even if
+    /// it has no changes to commit.
     pub(super) fn is_leaving(&self) -> bool {
         self.uncommitted.is_leaving()
     }
@@ -100,7 +102,8 @@ impl Receipts {
         self.uncommitted.is_empty()
     }
 
-    /// Removes and returns the receipts for the next frame.
+    /// Removes and returns the receipts for the next frame. This includes all receipts of the
+    /// conversations in `moved_out`, which are moving to another shard.
     pub(super) fn take(&mut self, moved_out: &[ConversationId]) -> Vec<Receipt> {
         self.uncommitted.take(moved_out)
     }

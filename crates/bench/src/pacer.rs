@@ -1,5 +1,6 @@
-//! Schedules the sends of an open loop. It uses a dedicated thread, because the runtime's timers
-//! have only millisecond resolution.
+//! Schedules the sends of an open-loop benchmark, which sends at a fixed rate without waiting for
+//! responses. It uses a dedicated thread, because the runtime's timers have only millisecond
+//! resolution.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,6 +15,7 @@ const SLEEP_MAX: Duration = Duration::from_millis(100);
 /// Schedules send number `n` at `start + n / rate`, regardless of the outcome of earlier sends.
 pub(super) struct Pacer {
     schedule: Schedule,
+    /// The number of sends that [`Pacer::next`] has returned.
     taken: u64,
     tick: Arc<Notify>,
 }
@@ -21,6 +23,7 @@ pub(super) struct Pacer {
 #[derive(Clone, Copy)]
 struct Schedule {
     start: Instant,
+    /// Sends per second.
     rate: f64,
 }
 

@@ -7,6 +7,8 @@
 //! | multi-region | a majority of the zone's regions have it on disk | a majority, and merges by stamp |
 //! | single-region | the handle's region has it on disk; the zone's other regions receive it asynchronously | the handle's region |
 //!
+//! A stamp is the (epoch, slot) version of a stored value. The highest stamp wins.
+//!
 //! Conditional writes use a majority of the zone for both durabilities ([`conditional`]).
 //!
 //! A zone's data is never sent to a region outside the zone, because all targets come from
@@ -32,7 +34,7 @@ use crate::contract::StoreError;
 
 pub(crate) use conditional::ConditionalWrites;
 
-/// Cells that a replica writes atomically.
+/// Cells (key-value entries) that a replica writes atomically.
 #[derive(Debug)]
 pub(crate) struct Write {
     pub(crate) zone: ZoneId,
@@ -114,8 +116,8 @@ pub(crate) trait Replicas: Clone + Send + std::marker::Sync + 'static {
         write: &Arc<Write>,
     ) -> BoxFuture<'static, Result<(), ReplicaError>>;
 
-    /// Replicates a write asynchronously through a bounded queue. Writes that do not fit are left
-    /// to repair.
+    /// Replicates a write asynchronously through a bounded queue. If the queue is full, the write
+    /// is dropped, and replica repair copies the data later.
     fn write_later(&self, from: RegionId, to: RegionId, write: &Arc<Write>);
 
     async fn get(
@@ -172,8 +174,8 @@ impl<R: Replicas> Coordinator<R> {
         })
     }
 
-    /// Returns the regions of the zone, after checking that they include this region and the region
-    /// `about`, which the row refers to.
+    /// Returns the regions of the zone, after checking that they include both this region and
+    /// `about`, the region that the data belongs to (for example, a shard's home region).
     fn regions(&self, zone: ZoneId, about: RegionId) -> Result<Arc<[RegionId]>, StoreError> {
         let outside = StoreError::NotInZone { region: self.region, zone };
         let regions = self.replicas.zone(zone).ok_or_else(|| outside.clone())?;
