@@ -14,7 +14,7 @@ pub enum AuthError {
     #[error("token too long")]
     TooLong,
     /// The token is not a well-formed JWT, or its header requires an unsupported feature.
-    #[error("not a token")]
+    #[error("the token is not a well-formed JWT")]
     Malformed,
     /// The `typ` header does not match this kind of token.
     #[error("wrong token type")]

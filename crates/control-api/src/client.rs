@@ -129,7 +129,7 @@ impl Control {
 #[derive(clap::Args, Debug)]
 pub struct AdminEndpoint {
     /// Send the command to this admin endpoint of a deployment instead of the local mesh, for
-    /// example http://10.0.0.7:9080
+    /// example http://10.0.0.7:9400
     #[arg(long, value_name = "URL", requires = "token_file")]
     admin: Option<String>,
     /// File containing the node's admin token (its `[admin] token_file`)

@@ -21,7 +21,7 @@ enum Verb {
     /// epoch. With --admin, use any core in the conversation's zone
     #[command(
         after_help = "Examples:\n  hearth conversation move cnv_… --to us-east\n  hearth conversation move cnv_… --to \
-                            us-east --admin http://10.0.0.7:9080 --token-file /etc/hearth/admin.token"
+                            us-east --admin http://10.0.0.7:9400 --token-file /etc/hearth/admin.token"
     )]
     Move(Move),
 }

@@ -66,7 +66,8 @@ fn overview(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::
         let zone = &tenant.zone;
         out::line(format_args!(
             "  tenant {:<10} zone {zone:<8} {:<13} {promise}",
-            tenant.name, tenant.durability
+            tenant.name,
+            tenant.durability.to_string()
         ))?;
     }
     if let Some(ca) = &local.ca {
