@@ -36,7 +36,7 @@ pub use config::{BucketConfig, Config, ScannerConfig};
 /// Fails if the configuration is invalid. Nothing has been started in that case.
 pub async fn start(context: ServiceContext, config: Config) -> Result<Service, StartError> {
     let shared = shared::Shared::new(context, config);
-    let shared = Arc::new(shared.map_err(|why| StartError(format!("[media]: {why}")))?);
+    let shared = Arc::new(shared.map_err(StartError)?);
     shared.context.tasks.spawn_until_stop("media sweeper", sweeper::run(shared.clone()));
     let api = api::Api(shared.clone());
     Ok(Service::new().consumer(move || consumer::References(shared.clone())).handler(api))
