@@ -114,7 +114,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         if options.json { "warn" } else { "error" },
     );
     admin::telemetry::metrics();
-    let data = Data::open(&options.data.path()?)?;
+    let mut data = Data::open(&options.data.path()?)?;
     let world = data.world(options.world.as_deref())?;
     let world_dir =
         options.world.as_deref().and_then(Path::parent).unwrap_or(data.dir()).to_owned();

@@ -9,9 +9,11 @@
 //! | `ports.json` | the ports of all nodes, so that clients can reconnect after a restart |
 //! | `hearth.lock`, `hearth.json` | the lock of the running process, and its discovery file |
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -22,10 +24,18 @@ use serde::{Deserialize, Serialize};
 use topology::World;
 use wire::{NodeId, NodeRole};
 
+/// Number of consecutive ports that a mesh reserves at a time.
+const BLOCK_PORTS: u16 = 32;
+
+/// The blocks that new ports come from. They lie below the ephemeral port range, so that no
+/// outgoing connection takes a port before its node has started or while the node is down.
+const BLOCKS: Range<u16> = 16_000 / BLOCK_PORTS..32_000 / BLOCK_PORTS;
+
 /// An open data directory, locked by this process.
 pub(super) struct Data {
     dir: PathBuf,
     _lock: File,
+    reserved: PortReservations,
 }
 
 impl Data {
@@ -43,7 +53,7 @@ impl Data {
                 auth::private::remove_temp_files(dir)
                     .and_then(|()| auth::private::remove_temp_files(&LocalMesh::keys(dir)))
                     .with_context(|| format!("cannot write {}", dir.display()))?;
-                Ok(Self { dir: dir.to_owned(), _lock: lock })
+                Ok(Self { dir: dir.to_owned(), _lock: lock, reserved: PortReservations::default() })
             }
             Err(TryLockError::WouldBlock) => {
                 bail!(
@@ -101,31 +111,27 @@ impl Data {
     }
 
     /// Assigns a port to every node and listener, reusing the ports of the previous run if they are
-    /// free.
+    /// free. No other mesh is assigned these ports until `self` is dropped.
     ///
     /// # Errors
     /// Fails if the machine has no free ports.
-    pub(super) async fn ports(&self, world: &World) -> anyhow::Result<Ports> {
+    pub(super) async fn ports(&mut self, world: &World) -> anyhow::Result<Ports> {
         let path = self.dir.join("ports.json");
         let last: Ports = fs::read(&path)
             .ok()
             .and_then(|text| serde_json::from_slice(&text).ok())
             .unwrap_or_default();
-        let mut claims = PortReservations::default();
-        let mut ports = Ports { control: claims.tcp(last.control).await?, ..Ports::default() };
+        let reserved = &mut self.reserved;
+        let control = reserved.assign(Some(&last.control)).await?;
+        let mut ports = Ports { control, ..Ports::default() };
         for region in &world.regions {
-            let admin =
-                claims.tcp(last.admin.get(&region.name).copied().unwrap_or_default()).await?;
+            let admin = reserved.assign(last.admin.get(&region.name)).await?;
             ports.admin.insert(region.name.clone(), admin);
             for node in region.nodes() {
                 let key = node.to_string();
-                ports.mesh.insert(
-                    key.clone(),
-                    claims.udp(last.mesh.get(&key).copied().unwrap_or_default())?,
-                );
+                ports.mesh.insert(key.clone(), reserved.assign(last.mesh.get(&key)).await?);
                 if node.role == NodeRole::Edge {
-                    let wanted = last.edge.get(&key).copied().unwrap_or_default();
-                    ports.edge.insert(key, claims.tcp(wanted).await?);
+                    ports.edge.insert(key.clone(), reserved.assign(last.edge.get(&key)).await?);
                 }
             }
         }
@@ -203,30 +209,49 @@ fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
 
-/// Keeps the sockets bound until all ports are assigned, so that no port is assigned twice.
+/// The ports that this mesh has reserved.
 #[derive(Default)]
 struct PortReservations {
-    tcp: Vec<net::Listener>,
-    udp: Vec<net::Udp>,
+    /// A socket on the first port of each reserved block. Other meshes skip a block if they cannot
+    /// bind that port.
+    blocks: BTreeMap<u16, net::Udp>,
+    assigned: BTreeSet<u16>,
 }
 
 impl PortReservations {
-    async fn tcp(&mut self, wanted: u16) -> anyhow::Result<u16> {
-        let socket = match OsNet.listen(loopback(wanted)).await {
-            Ok(socket) => socket,
-            Err(_) => OsNet.listen(loopback(0)).await.context("no free TCP port on loopback")?,
-        };
-        let port = socket.local_addr()?.port();
-        self.tcp.push(socket);
-        Ok(port)
+    /// Assigns `previous` if possible, and otherwise a port of a reserved block or of a new one.
+    async fn assign(&mut self, previous: Option<&u16>) -> anyhow::Result<u16> {
+        // Starting at a random block makes it unlikely to take the ports of a stopped mesh.
+        let skipped = getrandom::u32().unwrap_or_default() as usize % BLOCKS.len();
+        let mut blocks: Vec<u16> = self.blocks.keys().copied().collect();
+        blocks.extend(BLOCKS.cycle().skip(skipped).take(BLOCKS.len()));
+        blocks.retain(|block| BLOCKS.contains(block));
+        if let Some(&port) = previous
+            && self.reserve(port).await
+        {
+            return Ok(port);
+        }
+        for block in blocks {
+            for port in block * BLOCK_PORTS..(block + 1) * BLOCK_PORTS {
+                if self.reserve(port).await {
+                    return Ok(port);
+                }
+            }
+        }
+        bail!("no free port on loopback")
     }
 
-    fn udp(&mut self, wanted: u16) -> anyhow::Result<u16> {
-        let socket = OsNet.udp(loopback(wanted)).or_else(|_| OsNet.udp(loopback(0)));
-        let socket = socket.context("no free UDP port on loopback")?;
-        let port = socket.local_addr()?.port();
-        self.udp.push(socket);
-        Ok(port)
+    /// Reserves `port` if it is free for both TCP and UDP and no other mesh holds its block.
+    async fn reserve(&mut self, port: u16) -> bool {
+        if port.is_multiple_of(BLOCK_PORTS) {
+            return false;
+        }
+        if let Entry::Vacant(block) = self.blocks.entry(port / BLOCK_PORTS) {
+            let Ok(socket) = OsNet.udp(loopback(block.key() * BLOCK_PORTS)) else { return false };
+            block.insert(socket);
+        }
+        let is_free = OsNet.udp(loopback(port)).is_ok();
+        is_free && OsNet.listen(loopback(port)).await.is_ok() && self.assigned.insert(port)
     }
 }
 
@@ -238,18 +263,40 @@ mod tests {
     async fn a_data_directory_is_locked_and_keeps_its_world_and_ports() {
         let dir = tempfile::tempdir().unwrap();
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
-        let data = Data::open(dir.path()).unwrap();
+        let mut data = Data::open(dir.path()).unwrap();
         assert!(Data::open(dir.path()).is_err());
         let mode = |dir: &Path| fs::metadata(dir).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode(dir.path()), 0o700);
         let world = data.world(None).unwrap();
         assert_eq!(world, World::default_world());
-        let (first, again) = (data.ports(&world).await.unwrap(), data.ports(&world).await.unwrap());
-        assert_eq!((first.control(), first.mesh), (again.control(), again.mesh));
+        let first = data.ports(&world).await.unwrap();
         let other = data.world(Some(Path::new("one-region"))).unwrap_err().to_string();
         assert!(other.contains("is incompatible with"), "{other}");
         assert_eq!(data.world(None).unwrap(), world);
         drop(data);
-        Data::open(dir.path()).unwrap();
+        let again = Data::open(dir.path()).unwrap().ports(&world).await.unwrap();
+        assert_eq!((first.control(), first.mesh), (again.control(), again.mesh));
+    }
+
+    #[tokio::test]
+    async fn unbound_ports_are_safe_from_outgoing_connections_and_other_meshes() {
+        let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let [mut first, mut second] = dirs.each_ref().map(|dir| Data::open(dir.path()).unwrap());
+        let world = World::default_world();
+        let all = |Ports { control, admin, mesh, edge }: Ports| -> BTreeSet<u16> {
+            [admin, mesh, edge]
+                .into_iter()
+                .flat_map(BTreeMap::into_values)
+                .chain([control])
+                .collect()
+        };
+        let ports = all(first.ports(&world).await.unwrap());
+        assert!(ports.iter().all(|port| *port < 32_768), "{ports:?} are ephemeral");
+
+        // The second mesh had the same ports in its previous run.
+        fs::copy(first.dir().join("ports.json"), second.dir().join("ports.json")).unwrap();
+        let others = all(second.ports(&world).await.unwrap());
+        assert_eq!(others.len(), ports.len());
+        assert!(others.is_disjoint(&ports), "{others:?} overlap {ports:?}");
     }
 }

@@ -6,7 +6,8 @@ use super::*;
 
 /// Starts two edges that are peers. `of_second` is added to the `[mesh]` section of the second.
 async fn pair(folder: &Folder, of_second: &str) -> [Process; 2] {
-    let sockets = [(); 2].map(|()| OsNet.udp("127.0.0.1:0".parse().unwrap()).unwrap());
+    // No other test binds this address, so the ports stay free until the edges start.
+    let sockets = [(); 2].map(|()| OsNet.udp("127.0.6.1:0".parse().unwrap()).unwrap());
     let addresses = sockets.map(|socket| socket.local_addr().unwrap().to_string());
     let entry = |n: usize| {
         let entry = EDGE.replace("edge/1", &format!("edge/{n}"));
