@@ -26,7 +26,7 @@ use crate::show;
 )]
 pub(crate) struct Cli {
     #[command(subcommand)]
-    verb: SimCommand,
+    command: SimCommand,
 }
 
 #[derive(Subcommand)]
@@ -115,10 +115,10 @@ struct Explore {
 /// # Errors
 /// Fails if the simulation cannot be run.
 pub(crate) fn run(cli: Cli) -> anyhow::Result<bool> {
-    match cli.verb {
+    match cli.command {
         SimCommand::Run(options) => run_scenario(options),
         SimCommand::Replay(options) => replay(&options),
-        SimCommand::Explore(options) => explore_drawn(&options),
+        SimCommand::Explore(options) => explore_random(&options),
         SimCommand::List => {
             for (name, _) in SHIPPED {
                 let about = shipped(name).map(|scenario| scenario.about).unwrap_or_default();
@@ -132,7 +132,8 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<bool> {
 fn run_scenario(options: Run) -> anyhow::Result<bool> {
     let scenario = load(&options.scenario)?;
     Mutant::arm(options.mutant)?;
-    let command = |seed: u64| format!("hearth sim run {} --seed {seed}", options.scenario);
+    let source = Some(options.scenario.as_str());
+    let command = |seed: u64| report::replay_command(source, seed);
     if let Some(seeds) = options.seeds {
         if options.report.is_some() {
             bail!("--report requires a single run: use --seed instead of --seeds");
@@ -167,7 +168,7 @@ fn run_scenario(options: Run) -> anyhow::Result<bool> {
     bar.finish();
     let outcome = outcome?;
     if let Some(file) = &options.report {
-        write_report(file, &report::html(&outcome))?;
+        write_report(file, &report::html(&outcome, source))?;
     }
     show::outcome(&outcome, options.json, &command(options.seed));
     Ok(outcome.held)
@@ -182,21 +183,21 @@ fn replay(options: &Replay) -> anyhow::Result<bool> {
         None => (draw::of_seed(options.seed), format!("hearth sim replay {}", options.seed)),
     };
     let run =
-        RunOptions { seed: options.seed, everything: true, mutant: options.mutant, progress: None };
+        RunOptions { seed: options.seed, verbose: true, mutant: options.mutant, progress: None };
     let outcome = simulate(&scenario, &run)?;
     show::timeline(&outcome, options.about.as_deref());
     show::outcome(&outcome, false, &command);
     if let Some(file) = &options.report {
-        write_report(file, &report::html(&outcome))?;
+        write_report(file, &report::html(&outcome, options.scenario.as_deref()))?;
     }
     Ok(outcome.held)
 }
 
-fn explore_drawn(options: &Explore) -> anyhow::Result<bool> {
+fn explore_random(options: &Explore) -> anyhow::Result<bool> {
     if !(options.minutes.is_finite() && options.minutes > 0.0) {
         bail!("--minutes must be greater than 0");
     }
-    let first = options.from.unwrap_or_else(by_the_clock);
+    let first = options.from.unwrap_or_else(seed_from_clock);
     if !options.json {
         show::line(format_args!(
             "starting at seed {first}; to repeat: hearth sim explore --minutes {} --from \
@@ -209,7 +210,7 @@ fn explore_drawn(options: &Explore) -> anyhow::Result<bool> {
     Mutant::arm(mutant)?;
     let scenario_of =
         move |seed| (draw::of_seed(seed), RunOptions { seed, mutant, ..RunOptions::default() });
-    let command = |seed: u64| format!("hearth sim replay {seed}");
+    let command = |seed: u64| report::replay_command(None, seed);
     let (jobs, deadline) = (options.jobs.unwrap_or_else(cores), Some(in_minutes(options.minutes)));
     let tally = explore::explore(first.., jobs, deadline, scenario_of, |result, tally| {
         show::result(result, tally, &bar, options.json, &command);
@@ -230,11 +231,11 @@ fn load(name: &str) -> anyhow::Result<Scenario> {
         let names: Vec<&str> = SHIPPED.iter().map(|(name, _)| *name).collect();
         format!("{name} is neither a built-in scenario ({}) nor a readable file", names.join(", "))
     })?;
-    let beside = path.parent().unwrap_or(Path::new(".")).to_owned();
+    let directory = path.parent().unwrap_or(Path::new(".")).to_owned();
     let world = move |world: &str| match World::shipped(world) {
         Some(world) => Ok(world),
         None => {
-            let file = beside.join(world);
+            let file = directory.join(world);
             let text = std::fs::read_to_string(&file)
                 .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
             World::parse(&text)
@@ -249,7 +250,7 @@ fn write_report(file: &Path, html: &str) -> anyhow::Result<()> {
     std::fs::write(file, html).with_context(|| format!("cannot write {}", file.display()))
 }
 
-fn by_the_clock() -> u64 {
+fn seed_from_clock() -> u64 {
     let now =
         std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     now.as_secs() % 1_000_000_000 * 1_000

@@ -63,16 +63,17 @@ impl Cluster {
     ) -> anyhow::Result<Self> {
         let mut rng = SmallRng::seed_from_u64(seed);
         let ids = world.nodes();
-        let mut places = vec![(DATACENTERS.into(), RegionId(0))];
-        places.extend(ids.iter().map(|node| (nodes::node_ip(node), node.region)));
-        places.extend(world.regions.iter().map(|region| (nodes::clients_ip(region.id), region.id)));
-        let (mut fabric, hosts) = Fabric::new(rng.random(), &places, tick);
-        let mut machines = places.iter().zip(hosts).map(|((ip, _), host)| (*ip, host));
+        let mut addresses = vec![(DATACENTERS.into(), RegionId(0))];
+        addresses.extend(ids.iter().map(|node| (nodes::node_ip(node), node.region)));
+        addresses
+            .extend(world.regions.iter().map(|region| (nodes::clients_ip(region.id), region.id)));
+        let (mut fabric, hosts) = Fabric::new(rng.random(), &addresses, tick);
+        let mut machines = addresses.iter().zip(hosts).map(|((ip, _), host)| (*ip, host));
         let mut machine = |name: String, seed: u64| -> anyhow::Result<Machine> {
             let (ip, host) = machines.next().context("fewer hosts than machines")?;
             Ok(Machine::new(name, ip, host, seed))
         };
-        let mut datacenters = machine("the store".into(), rng.random())?;
+        let mut datacenters = machine("store".into(), rng.random())?;
         datacenters.start(&fabric, async {})?;
         let mut nodes = BTreeMap::new();
         for id in ids {
@@ -168,10 +169,10 @@ impl Cluster {
 
     /// Isolates a live node from all other nodes and clients, or reconnects it. It can still reach
     /// the store.
-    pub fn shut_out(&mut self, id: &NodeId, is_out: bool) {
+    pub fn shut_out(&mut self, id: &NodeId, is_isolated: bool) {
         let Some(node) = self.nodes.get(id) else { return };
         if node.machine.is_on() {
-            self.fabric.set_disconnected(node.machine.ip, is_out);
+            self.fabric.set_disconnected(node.machine.ip, is_isolated);
         }
     }
 
@@ -235,8 +236,8 @@ impl Cluster {
     /// # Errors
     /// Fails if the replicas' machine is not running.
     pub fn store_of(&self, region: RegionId) -> anyhow::Result<Arc<dyn Store>> {
-        let there = self.datacenters.handle().context("the replicas are not running")?;
-        Ok(datacenters::remote(region, self.store.store(region), there, self.mutation.clone()))
+        let runtime = self.datacenters.handle().context("the replicas are not running")?;
+        Ok(datacenters::remote(region, self.store.store(region), runtime, self.mutation.clone()))
     }
 
     /// Kills all processes, so that their sockets are closed before the network is dropped.

@@ -45,26 +45,26 @@ pub fn replicas(world: &World, seed: u64) -> Simulated {
     store
 }
 
-/// Returns a handle to the region's `store` whose operations run on the runtime `there`. If
-/// `mutation` is set, it is applied on that runtime too.
+/// Returns a handle to the region's `store` whose operations run on `runtime`. If `mutation` is
+/// set, it is applied on that runtime too.
 #[must_use]
 pub fn remote(
     region: RegionId,
     store: Arc<dyn Store>,
-    there: Handle,
+    runtime: Handle,
     mutation: Option<Arc<Mutation>>,
 ) -> Arc<dyn Store> {
     let store = match mutation {
         Some(mutation) => Arc::new(Layered(Mutated { region, store, mutation })),
         None => store,
     };
-    Arc::new(Layered(Remote { store, there }))
+    Arc::new(Layered(Remote { store, runtime }))
 }
 
 /// A store layer that runs every operation on another runtime.
 struct Remote {
     store: Arc<dyn Store>,
-    there: Handle,
+    runtime: Handle,
 }
 
 #[async_trait]
@@ -74,16 +74,16 @@ impl Layer for Remote {
     }
 
     fn over(&self, store: Arc<dyn Store>) -> Self {
-        Self { store, there: self.there.clone() }
+        Self { store, runtime: self.runtime.clone() }
     }
 
     async fn run<T: Send + 'static>(&self, operation: Operation<T>) -> Result<T, StoreError> {
-        let (answer, answered) = oneshot::channel();
-        self.there.spawn(async move {
+        let (result_tx, result_rx) = oneshot::channel();
+        self.runtime.spawn(async move {
             // The caller may have been dropped.
-            let _ = answer.send(operation.await);
+            let _ = result_tx.send(operation.await);
         });
-        answered.await.unwrap_or(Err(StoreError::Closed))
+        result_rx.await.unwrap_or(Err(StoreError::Closed))
     }
 }
 

@@ -55,7 +55,7 @@ const LEASES: u64 = 0x71ed_1ea5_e71e_d1ea;
 /// Salt for manual failovers.
 const FAILOVERS: u64 = 0xfa11_0e6f_a110_e6fa;
 /// Salt for automatic failovers (`max_rpo`).
-const BOUNDS: u64 = 0xb0d5_a11e_b0d5_a11e;
+const AUTO_FAILOVERS: u64 = 0xb0d5_a11e_b0d5_a11e;
 /// Salt for log trimming.
 const TRIMS: u64 = 0x7215_1065_7215_1065;
 /// The `max_rpo` of scenarios with automatic failover.
@@ -65,7 +65,7 @@ const LOG_KEPT_MS: RangeInclusive<u64> = 300..=5_000;
 /// Delay between the loss of a region and the operator's failover command.
 const FAILOVER_DELAY_MS: RangeInclusive<u64> = 200..=4_000;
 /// Maximum number of redraws of a fault that would lose two regions of a zone at once.
-const TRIES: usize = 20;
+const REDRAWS_MAX: usize = 20;
 
 /// Fault kinds with their weights. Kinds that exercise the protocol most have the highest weight. A
 /// rolling restart occupies the whole run, so it is rare.
@@ -148,8 +148,7 @@ pub fn explored() -> Arc<World> {
 pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
     let mut scenario = faults_of(world, seed);
     // Use a separate generator, so that adding a scene does not change the rest of the scenario.
-    let mut rng =
-        ScenarioRng { inner: SmallRng::seed_from_u64(seed.rotate_left(32) ^ SCENES), world };
+    let mut rng = ScenarioRng::new(world, seed.rotate_left(32) ^ SCENES);
     if rng.inner.random_bool(0.4) {
         let scene = rng.scene(scenario.load_ms - QUIET_MS);
         // Drop most other faults, which would mask the scene.
@@ -157,31 +156,27 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
         scenario.faults.extend(scene);
         scenario.faults.sort_by_key(|planned| planned.at_ms);
     }
-    let mut rng =
-        ScenarioRng { inner: SmallRng::seed_from_u64(seed.rotate_left(16) ^ MOVES), world };
+    let mut rng = ScenarioRng::new(world, seed.rotate_left(16) ^ MOVES);
     if rng.inner.random_ratio(1, 3) {
         scenario.load.moves_per_s = rng.tenths(3..=25);
     }
-    let mut rng =
-        ScenarioRng { inner: SmallRng::seed_from_u64(seed.rotate_left(12) ^ AMENDMENTS), world };
+    let mut rng = ScenarioRng::new(world, seed.rotate_left(12) ^ AMENDMENTS);
     if rng.inner.random_ratio(1, 2) {
         scenario.load.amendments_per_s = rng.tenths(5..=60);
     }
     if SmallRng::seed_from_u64(seed.rotate_left(48) ^ LEASES).random_ratio(1, 4) {
         scenario.world = Arc::new(with_fence(world, Fence::Lease));
     }
-    let mut rng =
-        ScenarioRng { inner: SmallRng::seed_from_u64(seed.rotate_left(24) ^ FAILOVERS), world };
+    let mut rng = ScenarioRng::new(world, seed.rotate_left(24) ^ FAILOVERS);
     if rng.inner.random_ratio(1, 5) {
         let fail_over = rng.fail_over(scenario.load_ms - QUIET_MS, &scenario.faults);
         scenario.faults.extend(fail_over);
         scenario.faults.sort_by_key(|planned| planned.at_ms);
     }
-    if SmallRng::seed_from_u64(seed.rotate_left(8) ^ BOUNDS).random_ratio(1, 8) {
+    if SmallRng::seed_from_u64(seed.rotate_left(8) ^ AUTO_FAILOVERS).random_ratio(1, 8) {
         scenario.world = Arc::new(with_max_rpo(&scenario.world, Some(MAX_RPO)));
     }
-    let mut rng =
-        ScenarioRng { inner: SmallRng::seed_from_u64(seed.rotate_left(40) ^ REGION_MOVES), world };
+    let mut rng = ScenarioRng::new(world, seed.rotate_left(40) ^ REGION_MOVES);
     if rng.inner.random_ratio(1, 4) {
         scenario.load.region_moves_per_s = rng.tenths(2..=15);
     }
@@ -198,10 +193,7 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
             }
         }
     }
-    let mut rng = ScenarioRng {
-        inner: SmallRng::seed_from_u64(seed.rotate_left(56) ^ MEMBERSHIP_FAULTS),
-        world,
-    };
+    let mut rng = ScenarioRng::new(world, seed.rotate_left(56) ^ MEMBERSHIP_FAULTS);
     if rng.inner.random_ratio(1, 6) {
         scenario.faults.push(rng.membership_fault(scenario.load_ms - QUIET_MS));
         scenario.faults.sort_by_key(|planned| planned.at_ms);
@@ -219,7 +211,7 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
 }
 
 fn faults_of(world: &Arc<World>, seed: u64) -> Scenario {
-    let mut rng = ScenarioRng { inner: SmallRng::seed_from_u64(seed), world };
+    let mut rng = ScenarioRng::new(world, seed);
     let load_ms = rng.inner.random_range(LOAD_MS);
     let load = rng.load();
     let count = rng.inner.random_range(FAULTS);
@@ -230,7 +222,7 @@ fn faults_of(world: &Arc<World>, seed: u64) -> Scenario {
     }
     faults.sort_by_key(|planned| planned.at_ms);
     Scenario {
-        name: format!("drawn-{seed}"),
+        name: format!("random-{seed}"),
         about: String::new(),
         world: Arc::clone(world),
         load_ms,
@@ -247,7 +239,11 @@ struct ScenarioRng<'a> {
     world: &'a World,
 }
 
-impl ScenarioRng<'_> {
+impl<'a> ScenarioRng<'a> {
+    fn new(world: &'a World, seed: u64) -> Self {
+        Self { inner: SmallRng::seed_from_u64(seed), world }
+    }
+
     fn load(&mut self) -> Load {
         Load {
             clients: self.inner.random_range(1..=3),
@@ -265,28 +261,28 @@ impl ScenarioRng<'_> {
         }
     }
 
-    /// Draws a fault that ends by `calm_ms`. Losing two regions of a zone at once leaves no quorum
-    /// and tests little, so such a fault is usually redrawn.
-    fn planned(&mut self, calm_ms: u64, before: &[Planned]) -> Planned {
-        let mut next = self.any(calm_ms);
-        for _ in 0..TRIES {
-            if !before.iter().any(|other| self.loses_too_much(other, &next))
+    /// Draws a fault that ends by `quiet_start_ms`. Losing two regions of a zone at once leaves no
+    /// quorum and tests little, so such a fault is usually redrawn.
+    fn planned(&mut self, quiet_start_ms: u64, before: &[Planned]) -> Planned {
+        let mut next = self.any(quiet_start_ms);
+        for _ in 0..REDRAWS_MAX {
+            if !before.iter().any(|other| self.loses_quorum(other, &next))
                 || self.inner.random_bool(0.05)
             {
                 break;
             }
-            next = self.any(calm_ms);
+            next = self.any(quiet_start_ms);
         }
         next
     }
 
     /// Draws a fault that isolates a core or makes a node send false gossip.
-    fn membership_fault(&mut self, calm_ms: u64) -> Planned {
-        let at_ms = self.inner.random_range(BEGIN_MS..calm_ms - FAULT_MIN_MS);
-        let for_ms = Some(self.inner.random_range(FAULT_MIN_MS..=calm_ms - at_ms));
-        let is_out = self.inner.random_bool(0.5);
+    fn membership_fault(&mut self, quiet_start_ms: u64) -> Planned {
+        let at_ms = self.inner.random_range(BEGIN_MS..quiet_start_ms - FAULT_MIN_MS);
+        let for_ms = Some(self.inner.random_range(FAULT_MIN_MS..=quiet_start_ms - at_ms));
+        let isolate = self.inner.random_bool(0.5);
         let node = self.node();
-        let fault = if is_out && node.role == wire::NodeRole::Core {
+        let fault = if isolate && node.role == wire::NodeRole::Core {
             Fault::ShutOut { node }
         } else {
             Fault::Liar { node }
@@ -296,7 +292,7 @@ impl ScenarioRng<'_> {
 
     /// Draws a failover of a lost region soon after its loss, or otherwise of a random region.
     /// Returns `None` if no other region could take over.
-    fn fail_over(&mut self, calm_ms: u64, faults: &[Planned]) -> Option<Planned> {
+    fn fail_over(&mut self, quiet_start_ms: u64, faults: &[Planned]) -> Option<Planned> {
         let shared =
             |region: &RegionId| self.world.zones_of(*region).any(|zone| zone.regions.len() > 1);
         let lost = faults.iter().find_map(|planned| match planned.fault {
@@ -307,22 +303,23 @@ impl ScenarioRng<'_> {
             Some((region, at_ms)) => (region, at_ms + self.inner.random_range(FAILOVER_DELAY_MS)),
             None => {
                 let region = self.region();
-                shared(&region).then(|| (region, self.inner.random_range(BEGIN_MS..calm_ms)))?
+                shared(&region)
+                    .then(|| (region, self.inner.random_range(BEGIN_MS..quiet_start_ms)))?
             }
         };
-        let for_ms = calm_ms.checked_sub(at_ms).filter(|left| *left > FAULT_MIN_MS)?;
+        let for_ms = quiet_start_ms.checked_sub(at_ms).filter(|left| *left > FAULT_MIN_MS)?;
         let for_ms = self.inner.random_range(FAULT_MIN_MS..=for_ms);
         Some(Planned { at_ms, for_ms: Some(for_ms), fault: Fault::FailOver { region } })
     }
 
-    fn any(&mut self, calm_ms: u64) -> Planned {
+    fn any(&mut self, quiet_start_ms: u64) -> Planned {
         let kind = self.kind();
         let at_ms = match kind {
             // Restarting the nodes one at a time takes the whole run.
             Kind::RollingRestart => BEGIN_MS,
-            _ => self.inner.random_range(BEGIN_MS..=calm_ms - FAULT_MIN_MS),
+            _ => self.inner.random_range(BEGIN_MS..=quiet_start_ms - FAULT_MIN_MS),
         };
-        let left_ms = calm_ms - at_ms;
+        let left_ms = quiet_start_ms - at_ms;
         let for_ms = match kind {
             Kind::RollingRestart => left_ms,
             // Also cover faults that are shorter than every timeout of the mesh.
@@ -383,8 +380,8 @@ impl ScenarioRng<'_> {
     fn clock(&mut self) -> Fault {
         let rate = if self.inner.random_bool(0.3) { 1.0 } else { self.hundredths(80..=125) };
         // A clock with the correct rate must jump, or there would be no fault.
-        let is_set_off = rate == 1.0 || self.inner.random_bool(0.5);
-        let jump_ms = if is_set_off { self.inner.random_range(1..=JUMP_MS) } else { 0 };
+        let jumps = rate == 1.0 || self.inner.random_bool(0.5);
+        let jump_ms = if jumps { self.inner.random_range(1..=JUMP_MS) } else { 0 };
         let jump_ms = if self.inner.random_bool(0.5) { jump_ms } else { -jump_ms };
         Fault::Clock { node: self.node(), rate, jump_ms }
     }
@@ -451,15 +448,15 @@ impl ScenarioRng<'_> {
         f64::from(self.inner.random_range(range)) / 100.0
     }
 
-    fn loses_too_much(&self, one: &Planned, other: &Planned) -> bool {
+    fn loses_quorum(&self, one: &Planned, other: &Planned) -> bool {
         let (Fault::LoseRegion { region: a }, Fault::LoseRegion { region: b }) =
             (&one.fault, &other.fault)
         else {
             return false;
         };
         let end_ms = |planned: &Planned| planned.at_ms + planned.for_ms.unwrap_or(u64::MAX / 2);
-        let together = one.at_ms <= end_ms(other) && other.at_ms <= end_ms(one);
-        together
+        let overlap = one.at_ms <= end_ms(other) && other.at_ms <= end_ms(one);
+        overlap
             && self
                 .world
                 .zones

@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::outcome::Outcome;
 use crate::run::{RunOptions, run};
@@ -44,32 +44,36 @@ pub fn explore(
     mut on_result: impl FnMut(&Result, &Tally) -> bool,
 ) -> anyhow::Result<Tally> {
     let (seeds, scenario_of) = (Arc::new(Mutex::new(seeds)), Arc::new(scenario_of));
-    let is_over = Arc::new(AtomicBool::new(false));
+    let should_stop = Arc::new(AtomicBool::new(false));
     // The queue holds one result per thread. When it is full, the threads block.
-    let (done_out, done) = mpsc::sync_channel::<Result>(jobs.max(1));
+    let (results_tx, results) = mpsc::sync_channel::<Result>(jobs.max(1));
     let mut threads = Vec::new();
     for n in 0..jobs.max(1) {
-        let (seeds, scenario_of, is_over, done) =
-            (Arc::clone(&seeds), Arc::clone(&scenario_of), Arc::clone(&is_over), done_out.clone());
+        let (seeds, scenario_of, should_stop, results_tx) = (
+            Arc::clone(&seeds),
+            Arc::clone(&scenario_of),
+            Arc::clone(&should_stop),
+            results_tx.clone(),
+        );
         let work = move || {
-            while !is_over.load(Ordering::Relaxed)
+            while !should_stop.load(Ordering::Relaxed)
                 && deadline.is_none_or(|deadline| Instant::now() < deadline)
             {
-                let Some(seed) = lock(&seeds).next() else { return };
+                let Some(seed) = seeds.lock().next() else { return };
                 let (scenario, options) = scenario_of(seed);
-                if done.send((seed, run(&scenario, &options))).is_err() {
+                if results_tx.send((seed, run(&scenario, &options))).is_err() {
                     return;
                 }
             }
         };
         threads.push(thread::Builder::new().name(format!("explore-{n}")).spawn(work)?);
     }
-    drop(done_out);
+    drop(results_tx);
     let mut tally = Tally::default();
-    for result in done {
+    for result in results {
         tally.add(&result);
         if on_result(&result, &tally) {
-            is_over.store(true, Ordering::Relaxed);
+            should_stop.store(true, Ordering::Relaxed);
         }
     }
     for thread in threads {
@@ -78,10 +82,6 @@ pub fn explore(
         }
     }
     Ok(tally)
-}
-
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock()
 }
 
 impl Tally {

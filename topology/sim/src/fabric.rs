@@ -37,22 +37,25 @@ pub struct LinkState {
 pub struct Fabric {
     guard: EnterGuard,
     now: Duration,
-    places: BTreeMap<IpAddr, RegionId>,
+    regions: BTreeMap<IpAddr, RegionId>,
     links: BTreeMap<(RegionId, RegionId), LinkState>,
     disconnected: BTreeSet<IpAddr>,
     in_flight: BinaryHeap<Reverse<InFlightPacket>>,
     /// Delivery time of the last packet between two machines. Later packets never overtake it.
     last_due: BTreeMap<(IpAddr, IpAddr), Duration>,
     held: BTreeMap<(RegionId, RegionId), VecDeque<Packet>>,
+    /// Number of packets that the machines have sent.
     sent: u64,
+    /// Sequence number of the next queued packet. It orders packets that are due at the same time.
+    next_sequence: u64,
     rng: SmallRng,
     hash: Xxh3,
-    leaving: Vec<Packet>,
+    egress: Vec<Packet>,
 }
 
 struct InFlightPacket {
     due: Duration,
-    n: u64,
+    sequence: u64,
     packet: Packet,
 }
 
@@ -68,16 +71,17 @@ impl Fabric {
         let fabric = Self {
             guard: net.enter(),
             now: Duration::ZERO,
-            places: machines.iter().copied().collect(),
+            regions: machines.iter().copied().collect(),
             links: BTreeMap::new(),
             disconnected: BTreeSet::new(),
             in_flight: BinaryHeap::new(),
             last_due: BTreeMap::new(),
             held: BTreeMap::new(),
             sent: 0,
+            next_sequence: 0,
             rng: SmallRng::seed_from_u64(seed),
             hash: Xxh3::new(),
-            leaving: Vec::new(),
+            egress: Vec::new(),
         };
         (fabric, hosts)
     }
@@ -108,7 +112,7 @@ impl Fabric {
     }
 
     /// Adds data other than packets to the hash, such as client observations and faults.
-    pub fn note(&mut self, bytes: &[u8]) {
+    pub fn add_to_hash(&mut self, bytes: &[u8]) {
         self.hash.update(bytes);
     }
 
@@ -118,8 +122,7 @@ impl Fabric {
         self.hash.digest()
     }
 
-    /// Returns the packet counter, which is incremented when a packet is collected and again when
-    /// it is queued.
+    /// Returns the number of packets sent, including those that were dropped.
     #[must_use]
     pub fn sent(&self) -> u64 {
         self.sent
@@ -133,8 +136,9 @@ impl Fabric {
             if self.is_disconnected(&packet) {
                 continue;
             }
-            let ends = self.ends(&packet);
-            if ends.is_some_and(|ends| self.links.get(&ends).is_some_and(|link| link.is_cut)) {
+            let region_pair = self.region_pair(&packet);
+            if region_pair.is_some_and(|pair| self.links.get(&pair).is_some_and(|link| link.is_cut))
+            {
                 self.hold(packet);
             } else {
                 self.guard.deliver(packet);
@@ -144,16 +148,16 @@ impl Fabric {
 
     /// Collects outgoing packets from the machines' kernels.
     pub fn collect(&mut self) {
-        let mut leaving = std::mem::take(&mut self.leaving);
-        self.guard.egress_all(&mut leaving);
-        for packet in leaving.drain(..) {
+        let mut egress = std::mem::take(&mut self.egress);
+        self.guard.egress_all(&mut egress);
+        for packet in egress.drain(..) {
             self.sent += 1;
             self.hash_packet(&packet);
             if !self.is_disconnected(&packet) {
                 self.inject(packet);
             }
         }
-        self.leaving = leaving;
+        self.egress = egress;
     }
 
     fn is_disconnected(&self, packet: &Packet) -> bool {
@@ -162,14 +166,16 @@ impl Fabric {
     }
 
     /// Returns the packet's source and destination regions, or `None` if they are the same.
-    fn ends(&self, packet: &Packet) -> Option<(RegionId, RegionId)> {
-        let (from, to) = (*self.places.get(&packet.src)?, *self.places.get(&packet.dst)?);
+    fn region_pair(&self, packet: &Packet) -> Option<(RegionId, RegionId)> {
+        let (from, to) = (*self.regions.get(&packet.src)?, *self.regions.get(&packet.dst)?);
         (from != to).then_some((from, to))
     }
 
     fn inject(&mut self, packet: Packet) {
-        let link =
-            self.ends(&packet).and_then(|ends| self.links.get(&ends).copied()).unwrap_or_default();
+        let link = self
+            .region_pair(&packet)
+            .and_then(|pair| self.links.get(&pair).copied())
+            .unwrap_or_default();
         if link.is_cut {
             return self.hold(packet);
         }
@@ -180,17 +186,16 @@ impl Fabric {
         let last = self.last_due.entry((packet.src, packet.dst)).or_default();
         let due = (self.now + link.delay).max(*last);
         *last = due;
-        self.in_flight.push(Reverse(InFlightPacket { due, n: self.sent, packet }));
-        // Packets queued in the same step need distinct sequence numbers.
-        self.sent += 1;
+        self.in_flight.push(Reverse(InFlightPacket { due, sequence: self.next_sequence, packet }));
+        self.next_sequence += 1;
     }
 
     fn hold(&mut self, packet: Packet) {
         if matches!(packet.payload, Transport::Udp(_)) {
             return;
         }
-        let Some(ends) = self.ends(&packet) else { return };
-        let held = self.held.entry(ends).or_default();
+        let Some(region_pair) = self.region_pair(&packet) else { return };
+        let held = self.held.entry(region_pair).or_default();
         if held.len() < HELD_MAX {
             held.push_back(packet);
         }
@@ -223,7 +228,7 @@ impl Fabric {
 
 impl PartialEq for InFlightPacket {
     fn eq(&self, other: &Self) -> bool {
-        (self.due, self.n) == (other.due, other.n)
+        (self.due, self.sequence) == (other.due, other.sequence)
     }
 }
 
@@ -237,6 +242,28 @@ impl PartialOrd for InFlightPacket {
 
 impl Ord for InFlightPacket {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        (self.due, self.n).cmp(&(other.due, other.n))
+        (self.due, self.sequence).cmp(&(other.due, other.sequence))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use turmoil_net::shim::tokio::net::UdpSocket;
+
+    use super::*;
+
+    #[test]
+    fn each_packet_is_counted_once() {
+        let (from, to) = (IpAddr::from([10, 1, 0, 1]), IpAddr::from([10, 2, 0, 1]));
+        let machines = [(from, RegionId(1)), (to, RegionId(2))];
+        let (mut fabric, hosts) = Fabric::new(1, &machines, Duration::from_millis(1));
+        fabric.set_current(hosts[0]);
+        let socket = UdpSocket::bind(SocketAddr::new(from, 7_000)).now_or_never().unwrap().unwrap();
+        for _ in 0..3 {
+            socket.try_send_to(b"ping", SocketAddr::new(to, 7_000)).unwrap();
+        }
+        fabric.collect();
+        assert_eq!(fabric.sent(), 3);
     }
 }

@@ -1,8 +1,6 @@
 //! Fault definitions. A scenario file or a seed schedules the faults, and [`crate::inject`] injects
 //! them.
 
-use std::fmt;
-
 use topology::World;
 use wire::{NodeId, RegionId};
 
@@ -142,59 +140,67 @@ impl Fault {
     pub fn describe(&self, world: &World) -> String {
         let name = |region: &RegionId| world.region_name(*region);
         match self {
-            Self::Kill { node } => format!("{node} is killed"),
-            Self::PowerLoss { node } => format!("{node} loses power"),
-            Self::Pause { node } => format!("{node} is paused"),
+            Self::Kill { node } => format!("crash of {node}"),
+            Self::PowerLoss { node } => format!("power loss on {node}"),
+            Self::Pause { node } => format!("pause of {node}"),
             Self::Clock { node, rate, jump_ms } => {
-                format!("the clock of {node} runs at {rate}, jumps by {jump_ms} ms")
+                format!("clock skew on {node}: rate {rate}, jump of {jump_ms} ms")
             }
-            Self::ShutOut { node } => format!("{node} is shut out of the mesh"),
-            Self::Liar { node } => format!("{node} lies"),
-            Self::Drain { node } => format!("{node} drains"),
-            Self::LoseRegion { region } => format!("region {} is lost", name(region)),
-            Self::FailOver { region } => format!("region {} is failed over", name(region)),
-            Self::DrainRegion { region } => format!("region {} drains", name(region)),
+            Self::ShutOut { node } => format!("isolation of {node} from the mesh"),
+            Self::Liar { node } => format!("false gossip from {node}"),
+            Self::Drain { node } => format!("drain of {node}"),
+            Self::LoseRegion { region } => format!("loss of region {}", name(region)),
+            Self::FailOver { region } => format!("failover of region {}", name(region)),
+            Self::DrainRegion { region } => format!("drain of region {}", name(region)),
             Self::Cut { a, b, ways, what } => {
-                let arrow = if *ways == CutDirection::Both { "-" } else { "->" };
-                format!("{what}{} {arrow} {} is cut", name(a), name(b))
+                let kind = match what {
+                    CutTraffic::All => "partition",
+                    CutTraffic::Mesh => "mesh partition",
+                    CutTraffic::Store => "store partition",
+                };
+                let (a, b) = (name(a), name(b));
+                match ways {
+                    CutDirection::Both => format!("{kind} between {a} and {b}"),
+                    CutDirection::AToB => format!("one-way {kind} from {a} to {b}"),
+                }
             }
             Self::Loss { a, b, share } => {
-                format!("{} - {} loses {:.0} %", name(a), name(b), share * 100.0)
+                format!("{:.0} % packet loss between {} and {}", share * 100.0, name(a), name(b))
             }
             Self::Delay { a, b, extra_ms } => {
-                format!("{} - {} takes {extra_ms} ms more", name(a), name(b))
+                format!("{extra_ms} ms extra delay between {} and {}", name(a), name(b))
             }
             Self::ReplicaDown { region, power_loss: false } => {
-                format!("the replica of {} is down", name(region))
+                format!("crash of the {} replica", name(region))
             }
             Self::ReplicaDown { region, power_loss: true } => {
-                format!("the replica of {} loses power", name(region))
+                format!("power loss on the {} replica", name(region))
             }
             Self::SlowDisk { region, sync_ms } => {
-                format!("the disk of {} syncs in {sync_ms} ms", name(region))
+                format!("slow disk on the {} replica: {sync_ms} ms per sync", name(region))
             }
-            Self::LateWrites { region, share, by_ms } => {
-                format!(
-                    "{:.0} % of the writes to {} arrive {by_ms} ms late",
-                    share * 100.0,
-                    name(region)
-                )
-            }
+            Self::LateWrites { region, share, by_ms } => format!(
+                "{:.0} % of writes to the {} replica delayed by {by_ms} ms",
+                share * 100.0,
+                name(region)
+            ),
             Self::Diverge { region, share } => {
-                format!(
-                    "{:.0} % of the writes never reach the replica of {}",
-                    share * 100.0,
-                    name(region)
-                )
+                format!("{:.0} % of writes to the {} replica dropped", share * 100.0, name(region))
             }
             Self::Flap { region, every_ms } => {
-                format!("clients of {} reconnect every {every_ms} ms", name(region))
+                format!("client reconnects in {} every {every_ms} ms", name(region))
             }
-            Self::RollingRestart { older: false } => "all nodes are restarted, one by one".into(),
+            Self::RollingRestart { older: false } => "rolling restart of all nodes".into(),
             Self::RollingRestart { older: true } => {
-                "all nodes are upgraded from an older program without features, one by one".into()
+                "rolling upgrade of all nodes from a version without protocol features".into()
             }
         }
+    }
+
+    /// Returns whether this fault isolates a core or makes a node send false gossip.
+    #[must_use]
+    pub fn is_membership_fault(&self) -> bool {
+        matches!(self, Self::ShutOut { .. } | Self::Liar { .. })
     }
 
     /// Returns the affected regions. An empty list means all regions.
@@ -221,15 +227,5 @@ impl Fault {
             }
             Self::RollingRestart { .. } => Vec::new(),
         }
-    }
-}
-
-impl fmt::Display for CutTraffic {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::All => "",
-            Self::Mesh => "the mesh ",
-            Self::Store => "the store ",
-        })
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use store::simulated::{Crash, ReplicaFaults};
 use tokio::sync::watch;
 use topology::World;
@@ -25,12 +26,12 @@ const COMMAND_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const RESTART_GRACE: Duration = Duration::from_secs(2);
 
 /// Interval at which a [`Fault::Liar`] node sends false gossip.
-const LIE_INTERVAL: Duration = Duration::from_millis(200);
+const FALSE_GOSSIP_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The state of the active faults.
 pub struct Injector {
     flaps: BTreeMap<RegionId, watch::Sender<Option<u64>>>,
-    troubles: BTreeMap<RegionId, ReplicaFaults>,
+    replica_faults: BTreeMap<RegionId, ReplicaFaults>,
     /// Number of active partitions per link. They may overlap, and the last one to end heals the
     /// link.
     mesh_cuts: BTreeMap<(RegionId, RegionId), u32>,
@@ -38,20 +39,20 @@ pub struct Injector {
     rolling: Option<Rolling>,
     commands: Vec<FailoverCommand>,
     liars: Vec<NodeId>,
-    lied: Duration,
+    last_false_gossip: Duration,
 }
 
 /// A pending admin command to fail a region over or back.
 struct FailoverCommand {
     region: RegionId,
-    is_over: bool,
+    is_failover: bool,
     due: Duration,
-    given: usize,
+    attempts: usize,
     is_done: Arc<AtomicBool>,
 }
 
 struct Rolling {
-    left: VecDeque<NodeId>,
+    remaining: VecDeque<NodeId>,
     now: Option<(NodeId, Stage)>,
 }
 
@@ -67,13 +68,13 @@ impl Injector {
         let (mesh_cuts, store_cuts) = (BTreeMap::new(), BTreeMap::new());
         Self {
             flaps,
-            troubles: BTreeMap::new(),
+            replica_faults: BTreeMap::new(),
             mesh_cuts,
             store_cuts,
             rolling: None,
             commands: Vec::new(),
             liars: Vec::new(),
-            lied: Duration::ZERO,
+            last_false_gossip: Duration::ZERO,
         }
     }
 
@@ -101,13 +102,15 @@ impl Injector {
                 }
                 cluster.store.crash(*region, Crash::Process);
             }
-            Fault::FailOver { region } => self.command(cluster, *region, true),
+            Fault::FailOver { region } => self.queue_command(cluster, *region, true),
             Fault::Cut { a, b, ways, what } => {
                 for link in directions(*a, *b, *ways) {
                     self.cut(cluster, link, *what, true);
                 }
             }
-            Fault::Loss { a, b, share } => both(cluster, *a, *b, |link, _| link.loss = *share),
+            Fault::Loss { a, b, share } => {
+                update_both_links(cluster, *a, *b, |link, _| link.loss = *share)
+            }
             Fault::Delay { a, b, extra_ms } => {
                 delay(cluster, *a, *b, Duration::from_millis(*extra_ms))
             }
@@ -117,14 +120,14 @@ impl Injector {
                     .crash(*region, if *power_loss { Crash::Machine } else { Crash::Process });
             }
             Fault::SlowDisk { .. } | Fault::LateWrites { .. } | Fault::Diverge { .. } => {
-                self.trouble(cluster, fault, true)
+                self.set_replica_fault(cluster, fault, true)
             }
             Fault::Flap { region, every_ms } => self.flap(*region, Some(*every_ms)),
             Fault::RollingRestart { .. } => {
                 // Nodes that are currently down also restart with the new version.
                 cluster.features = Features::all();
-                let left = cluster.alive().cloned().collect();
-                self.rolling = Some(Rolling { left, now: None });
+                let remaining = cluster.alive().cloned().collect();
+                self.rolling = Some(Rolling { remaining, now: None });
             }
         }
         Ok(())
@@ -153,19 +156,19 @@ impl Injector {
                     cluster.start(&node)?;
                 }
             }
-            Fault::FailOver { region } => self.command(cluster, *region, false),
+            Fault::FailOver { region } => self.queue_command(cluster, *region, false),
             Fault::Cut { a, b, ways, what } => {
                 for link in directions(*a, *b, *ways) {
                     self.cut(cluster, link, *what, false);
                 }
             }
             Fault::Loss { a, b, .. } => {
-                both(cluster, *a, *b, |link, world| link.loss = world.loss(*a, *b))
+                update_both_links(cluster, *a, *b, |link, world| link.loss = world.loss(*a, *b))
             }
             Fault::Delay { a, b, .. } => delay(cluster, *a, *b, Duration::ZERO),
             Fault::ReplicaDown { region, .. } => cluster.store.restart(*region),
             Fault::SlowDisk { .. } | Fault::LateWrites { .. } | Fault::Diverge { .. } => {
-                self.trouble(cluster, fault, false)
+                self.set_replica_fault(cluster, fault, false)
             }
             Fault::Flap { region, .. } => self.flap(*region, None),
             // A rolling restart ends when its last node has restarted.
@@ -180,10 +183,10 @@ impl Injector {
     /// Fails if a node cannot be restarted.
     pub fn advance(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         self.send_commands(cluster);
-        self.lie(cluster);
+        self.send_false_gossip(cluster);
         let Some(rolling) = &mut self.rolling else { return Ok(()) };
         match rolling.now.take() {
-            None => match rolling.left.pop_front() {
+            None => match rolling.remaining.pop_front() {
                 Some(node) => {
                     let is_done = stop(cluster, &node);
                     rolling.now = Some((node, Stage::Stopping { since: cluster.now(), is_done }));
@@ -215,24 +218,24 @@ impl Injector {
     }
 
     /// Queues a failover or failback command, replacing any earlier command for the region.
-    fn command(&mut self, cluster: &Cluster, region: RegionId, is_over: bool) {
+    fn queue_command(&mut self, cluster: &Cluster, region: RegionId, is_failover: bool) {
         self.commands.retain(|command| command.region != region);
         self.commands.push(FailoverCommand {
             region,
-            is_over,
+            is_failover,
             due: cluster.now(),
-            given: 0,
+            attempts: 0,
             is_done: Arc::default(),
         });
     }
 
-    fn lie(&mut self, cluster: &Cluster) {
-        if self.liars.is_empty() || cluster.now() < self.lied + LIE_INTERVAL {
+    fn send_false_gossip(&mut self, cluster: &Cluster) {
+        if self.liars.is_empty() || cluster.now() < self.last_false_gossip + FALSE_GOSSIP_INTERVAL {
             return;
         }
-        self.lied = cluster.now();
+        self.last_false_gossip = cluster.now();
         for liar in &self.liars {
-            with(cluster, liar, |mesh, _| mesh.lie());
+            with_node(cluster, liar, |mesh, _| mesh.lie());
         }
     }
 
@@ -244,21 +247,21 @@ impl Injector {
             let cores: Vec<NodeId> = cluster.cores().map(|(node, ..)| node.clone()).collect();
             let elsewhere = |node: &&NodeId| node.region != command.region;
             let others: Vec<&NodeId> = cores.iter().filter(elsewhere).collect();
-            let Some(at) = command.given.checked_rem(others.len()) else { continue };
-            command.given += 1;
-            let (region, is_over, is_done) =
-                (command.region, command.is_over, Arc::clone(&command.is_done));
+            let Some(at) = command.attempts.checked_rem(others.len()) else { continue };
+            command.attempts += 1;
+            let (region, is_failover, is_done) =
+                (command.region, command.is_failover, Arc::clone(&command.is_done));
             spawn(cluster, others[at], |_, service| async move {
                 let NodeService::Core(core) = service else { return };
-                let decided = if is_over {
+                let result = if is_failover {
                     core.fail_over(region, true).await
                 } else {
                     core.fail_back(region).await
                 };
-                match decided {
+                match result {
                     Ok(_) => is_done.store(true, Ordering::Relaxed),
                     Err(error) => {
-                        tracing::info!(region = region.0, is_over, %error, "failover or failback command did not complete, retrying")
+                        tracing::info!(region = region.0, is_failover, %error, "failover or failback command did not complete, retrying")
                     }
                 }
             });
@@ -290,26 +293,26 @@ impl Injector {
         }
     }
 
-    fn trouble(&mut self, cluster: &Cluster, fault: &Fault, begins: bool) {
+    fn set_replica_fault(&mut self, cluster: &Cluster, fault: &Fault, begins: bool) {
         let (Fault::SlowDisk { region, .. }
         | Fault::LateWrites { region, .. }
         | Fault::Diverge { region, .. }) = fault
         else {
             return;
         };
-        let trouble = self.troubles.entry(*region).or_default();
+        let faults = self.replica_faults.entry(*region).or_default();
         match fault {
             Fault::SlowDisk { sync_ms, .. } => {
-                trouble.sync = begins.then(|| Duration::from_millis(*sync_ms))
+                faults.sync = begins.then(|| Duration::from_millis(*sync_ms))
             }
             Fault::LateWrites { share, by_ms, .. } => {
-                trouble.late = if begins { *share } else { 0.0 };
-                trouble.late_by = Duration::from_millis(*by_ms);
+                faults.late = if begins { *share } else { 0.0 };
+                faults.late_by = Duration::from_millis(*by_ms);
             }
-            Fault::Diverge { share, .. } => trouble.lost = if begins { *share } else { 0.0 },
+            Fault::Diverge { share, .. } => faults.lost = if begins { *share } else { 0.0 },
             _ => {}
         }
-        cluster.store.set_replica_faults(*region, trouble.clone());
+        cluster.store.set_replica_faults(*region, faults.clone());
     }
 
     fn flap(&self, region: RegionId, every_ms: Option<u64>) {
@@ -326,7 +329,7 @@ fn directions(a: RegionId, b: RegionId, ways: CutDirection) -> Vec<(RegionId, Re
     }
 }
 
-fn both(
+fn update_both_links(
     cluster: &mut Cluster,
     a: RegionId,
     b: RegionId,
@@ -339,7 +342,7 @@ fn both(
 }
 
 fn delay(cluster: &mut Cluster, a: RegionId, b: RegionId, extra: Duration) {
-    both(cluster, a, b, |link, world| link.delay = world.delay(a, b) + extra);
+    update_both_links(cluster, a, b, |link, world| link.delay = world.delay(a, b) + extra);
     let delay = cluster.resources.world.delay(a, b) + extra;
     cluster.store.set_delay(a, b, delay);
     cluster.store.set_delay(b, a, delay);
@@ -355,7 +358,7 @@ fn pause(cluster: &mut Cluster, node: &NodeId, is_paused: bool) {
 fn drain(cluster: &mut Cluster, nodes: &[NodeId]) {
     for node in nodes {
         cluster.resources.set_open(node, false);
-        with(cluster, node, |mesh, _| mesh.set_draining(true));
+        with_node(cluster, node, |mesh, _| mesh.set_draining(true));
     }
     for node in nodes {
         spawn(cluster, node, |_, service| async move {
@@ -369,7 +372,7 @@ fn drain(cluster: &mut Cluster, nodes: &[NodeId]) {
 
 fn undrain(cluster: &mut Cluster, nodes: &[NodeId]) {
     for node in nodes {
-        let is_alive = with(cluster, node, |mesh, _| mesh.set_draining(false));
+        let is_alive = with_node(cluster, node, |mesh, _| mesh.set_draining(false));
         // A paused node runs the drain and undrain tasks in order when it resumes.
         spawn(cluster, node, |_, service| async move {
             match service {
@@ -408,13 +411,13 @@ fn stop(cluster: &mut Cluster, node: &NodeId) -> Arc<AtomicBool> {
     is_done
 }
 
-fn with<T>(
+fn with_node<T>(
     cluster: &Cluster,
     node: &NodeId,
-    ask: impl FnOnce(&mesh::Mesh, &NodeService) -> T,
+    action: impl FnOnce(&mesh::Mesh, &NodeService) -> T,
 ) -> Option<T> {
     let slot = cluster.running(node)?;
-    slot.as_ref().map(|running| ask(&running.mesh, &running.service))
+    slot.as_ref().map(|running| action(&running.mesh, &running.service))
 }
 
 fn spawn<F>(
@@ -425,8 +428,9 @@ fn spawn<F>(
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let (mesh, service) = with(cluster, node, |mesh, service| (mesh.clone(), service.clone()))?;
+    let (mesh, service) =
+        with_node(cluster, node, |mesh, service| (mesh.clone(), service.clone()))?;
     let handle = cluster.machine(node)?.handle()?;
-    handle.spawn(task(mesh, service));
+    handle.spawn(task(mesh, service).boxed());
     Some(())
 }

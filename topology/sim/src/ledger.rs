@@ -14,7 +14,7 @@ use crate::outcome::{Counts, Violation};
 use crate::timeline::Timeline;
 
 /// Maximum number of invariant violations recorded.
-const BROKEN_MAX: usize = 50;
+const VIOLATIONS_MAX: usize = 50;
 
 /// The sender's record of one message.
 #[derive(Clone, Debug)]
@@ -23,15 +23,12 @@ pub struct SendRecord {
     pub sender: UserId,
     /// The sender's region.
     pub region: RegionId,
-    pub client_msg_id: ClientMsgId,
     /// Hash of the original body.
     pub body_hash: u64,
     /// Time of the first send, in virtual milliseconds.
     pub sent_ms: u64,
     /// Time of the first ack, in virtual milliseconds.
     pub acked_ms: Option<u64>,
-    /// Whether the send was permanently rejected, so that no ack is expected.
-    pub is_refused: bool,
 }
 
 /// A message delivered to a guest, who is allowed to see only part of a conversation.
@@ -65,10 +62,10 @@ struct Inner {
     /// The last (epoch, seq) received by each observer that must see a whole conversation.
     watching: BTreeMap<(String, ConversationId), (u64, u64)>,
     /// Messages delivered to guests.
-    shown: Vec<GuestDelivery>,
+    guest_deliveries: Vec<GuestDelivery>,
     /// The highest read cursor returned to any client, by conversation and user.
     read: BTreeMap<(ConversationId, String), u64>,
-    broken: Vec<Violation>,
+    violations: Vec<Violation>,
     recovered: BTreeSet<String>,
     counts: Counts,
     reconnects: BTreeMap<RegionId, u64>,
@@ -110,12 +107,12 @@ impl Ledger {
     }
 
     /// Requires `observer` to receive every message of the conversation.
-    pub fn watches(&self, observer: &str, conversation: ConversationId) {
+    pub fn require_all_messages(&self, observer: &str, conversation: ConversationId) {
         self.lock().watching.entry((observer.to_owned(), conversation)).or_default();
     }
 
     /// Records a send as the next one in its lane (one sender in one conversation).
-    pub fn sending(
+    pub fn record_send(
         &self,
         (lane, region): (u64, RegionId),
         conversation: ConversationId,
@@ -126,7 +123,7 @@ impl Ledger {
     ) {
         let name = MessageId::derive(&conversation, sender, id).to_string();
         let mut inner = self.lock();
-        inner.note(now_ms, "send", &name);
+        inner.hash_event(now_ms, "send", &name);
         inner.checker.sent(lane, conversation, sender, id, body);
         inner.counts.sent += 1;
         inner.waiting.insert(name.clone());
@@ -134,11 +131,9 @@ impl Ledger {
             conversation,
             sender: sender.clone(),
             region,
-            client_msg_id: id.clone(),
             body_hash: body_hash(body),
             sent_ms: now_ms,
             acked_ms: None,
-            is_refused: false,
         };
         inner.sends.insert(name.clone(), sent);
         drop(inner);
@@ -148,7 +143,7 @@ impl Ledger {
     }
 
     /// Records an ack, which may be a repeated one.
-    pub fn acked(
+    pub fn record_ack(
         &self,
         conversation: ConversationId,
         sender: &UserId,
@@ -158,7 +153,11 @@ impl Ledger {
     ) {
         let name = MessageId::derive(&conversation, sender, id).to_string();
         let mut inner = self.lock();
-        inner.note(now_ms, "ack", &format!("{name} {} {} {}", ack.seq, ack.epoch, ack.duplicate));
+        inner.hash_event(
+            now_ms,
+            "ack",
+            &format!("{name} {} {} {}", ack.seq, ack.epoch, ack.duplicate),
+        );
         let wire_ack = wire::command::Ack {
             seq: ack.seq,
             epoch: Epoch(ack.epoch),
@@ -176,17 +175,17 @@ impl Ledger {
             inner.counts.resent += 1;
             if !ack.duplicate && !inner.forkable.contains(&conversation) {
                 let what = format!(
-                    "{sender} resent {name} after its ack, and the answer is not marked as a duplicate"
+                    "{sender} resent {name} after its ack, and the new ack is not marked as a duplicate"
                 );
-                inner.broken("retry", now_ms, what);
+                inner.record_violation("retry", now_ms, what);
             }
         }
-        inner.reaches(conversation, (ack.epoch, ack.seq));
+        inner.advance_head(conversation, (ack.epoch, ack.seq));
         drop(inner);
-        let again = if ack.duplicate { ", a duplicate" } else { "" };
+        let suffix = if ack.duplicate { ", a duplicate" } else { "" };
         self.timeline.detail(sender.as_str(), || {
             format!(
-                "{} is acknowledged as seq {}, epoch {}{again}",
+                "{} is acknowledged as seq {}, epoch {}{suffix}",
                 short(&name),
                 ack.seq,
                 ack.epoch
@@ -195,30 +194,27 @@ impl Ledger {
     }
 
     /// Records that a send was permanently rejected.
-    pub fn refused(
+    pub fn record_rejection(
         &self,
         conversation: ConversationId,
         sender: &UserId,
         id: &ClientMsgId,
-        why: &str,
+        reason: &str,
         now_ms: u64,
     ) {
         let name = MessageId::derive(&conversation, sender, id).to_string();
         let mut inner = self.lock();
-        inner.note(now_ms, "refused", &format!("{name} {why}"));
+        inner.hash_event(now_ms, "refused", &format!("{name} {reason}"));
         inner.waiting.remove(&name);
-        if let Some(sent) = inner.sends.get_mut(&name) {
-            sent.is_refused = true;
-        }
-        inner.broken(
+        inner.record_violation(
             "refused",
             now_ms,
-            format!("{sender}, a member, was refused a message: {why}"),
+            format!("a message from member {sender} was rejected: {reason}"),
         );
     }
 
     /// Records a message delivered to an observer, live or in a history page.
-    pub fn shown(
+    pub fn record_delivery(
         &self,
         observer: &str,
         conversation: ConversationId,
@@ -226,7 +222,7 @@ impl Ledger {
         now_ms: u64,
     ) {
         let mut inner = self.lock();
-        inner.note(
+        inner.hash_event(
             now_ms,
             observer,
             &format!("{} {} {}", message.message_id, message.seq, message.ver),
@@ -235,10 +231,10 @@ impl Ledger {
         let Some(sent_hash) = inner.sends.get(&message.message_id).map(|sent| sent.body_hash)
         else {
             let what = format!(
-                "{observer} was shown seq {} of {conversation}, which no client has sent",
+                "{observer} received seq {} of {conversation}, which no client sent",
                 message.seq
             );
-            inner.broken("invented", now_ms, what);
+            inner.record_violation("invented", now_ms, what);
             return;
         };
         if message.recovered {
@@ -253,7 +249,7 @@ impl Ledger {
         if let Some(seen) = inner.watching.get_mut(&(observer.to_owned(), conversation)) {
             *seen = (message.epoch, message.seq).max(*seen);
         }
-        inner.reaches(conversation, (message.epoch, message.seq));
+        inner.advance_head(conversation, (message.epoch, message.seq));
         drop(inner);
         self.timeline.detail(observer, || {
             format!("receives seq {} of {}", message.seq, short_conversation(&conversation))
@@ -261,7 +257,7 @@ impl Ledger {
     }
 
     /// Records a message delivered to a guest.
-    pub fn shown_to_guest(
+    pub fn record_guest_delivery(
         &self,
         user: &UserId,
         conversation: ConversationId,
@@ -269,9 +265,9 @@ impl Ledger {
         now_ms: u64,
     ) {
         let mut inner = self.lock();
-        inner.note(now_ms, user.as_str(), &format!("{} {}", message.message_id, message.ver));
+        inner.hash_event(now_ms, user.as_str(), &format!("{} {}", message.message_id, message.ver));
         let (ver, epoch) = (message.ver, Epoch(message.epoch));
-        inner.shown.push(GuestDelivery {
+        inner.guest_deliveries.push(GuestDelivery {
             user: user.clone(),
             conversation,
             ver,
@@ -282,57 +278,58 @@ impl Ledger {
 
     /// Returns the highest read cursor observed so far for each member of a conversation.
     #[must_use]
-    pub fn shown_as_read(&self, conversation: ConversationId) -> BTreeMap<String, u64> {
+    pub fn read_cursors(&self, conversation: ConversationId) -> BTreeMap<String, u64> {
         let inner = self.lock();
-        let of_it = inner.read.iter().filter(|((id, _), _)| *id == conversation);
-        of_it.map(|((_, user), seq)| (user.clone(), *seq)).collect()
+        let cursors = inner.read.iter().filter(|((id, _), _)| *id == conversation);
+        cursors.map(|((_, user), seq)| (user.clone(), *seq)).collect()
     }
 
     /// Records the read cursors returned to a member. No cursor may be below its value in
-    /// `shown_before`, taken before the request, unless a failover can lose the conversation's
+    /// `previous`, taken before the request, unless a failover can lose the conversation's
     /// changes.
-    pub fn read_up_to(
+    pub fn record_read_cursors(
         &self,
         conversation: ConversationId,
         cursors: impl IntoIterator<Item = (String, u64)>,
-        shown_before: &BTreeMap<String, u64>,
+        previous: &BTreeMap<String, u64>,
         now_ms: u64,
     ) {
         let mut inner = self.lock();
         for (user, seq) in cursors {
-            let shown = inner.read.entry((conversation, user.clone())).or_default();
-            *shown = seq.max(*shown);
-            let before = shown_before.get(&user).copied().unwrap_or(0);
+            let highest = inner.read.entry((conversation, user.clone())).or_default();
+            *highest = seq.max(*highest);
+            let before = previous.get(&user).copied().unwrap_or(0);
             if seq < before && !inner.forkable.contains(&conversation) {
-                let what =
-                    format!("{user} had read {before} of {conversation}, and now only {seq}");
-                inner.broken("cursor", now_ms, what);
+                let what = format!(
+                    "read cursor of {user} in {conversation} moved back from {before} to {seq}"
+                );
+                inner.record_violation("cursor", now_ms, what);
             }
         }
     }
 
     /// Records an invariant violation.
-    pub fn broken(&self, invariant: &str, now_ms: u64, what: String) {
-        self.timeline.add("the checker", format!("{invariant}: {what}"));
-        self.lock().broken(invariant, now_ms, what);
+    pub fn record_violation(&self, invariant: &str, now_ms: u64, what: String) {
+        self.timeline.add("checker", format!("{invariant}: {what}"));
+        self.lock().record_violation(invariant, now_ms, what);
     }
 
     /// Records that a client lost its session.
-    pub fn reconnecting(&self, who: &str, region: RegionId, why: &str) {
+    pub fn record_disconnect(&self, who: &str, region: RegionId, reason: &str) {
         let mut inner = self.lock();
         *inner.reconnects.entry(region).or_default() += 1;
         inner.counts.reconnects += 1;
         drop(inner);
-        self.timeline.detail(who, || format!("lost its session: {why}"));
+        self.timeline.detail(who, || format!("lost its session: {reason}"));
     }
 
     /// Records that the `n`-th rename of a group was acknowledged.
-    pub fn renamed(&self, group: ConversationId, n: u32) {
+    pub fn record_rename(&self, group: ConversationId, n: u32) {
         let mut inner = self.lock();
         inner.renamed.entry(group).or_default().insert(n);
         inner.counts.agreed += 1;
         drop(inner);
-        self.timeline.detail("a group owner", || format!("renamed {group} (rename {n})"));
+        self.timeline.detail("group owner", || format!("renamed {group} (rename {n})"));
     }
 
     /// Returns the acknowledged renames of all groups.
@@ -359,7 +356,7 @@ impl Ledger {
         let behind = inner.watching.iter().filter_map(|((observer, conversation), seen)| {
             let head = inner.heads.get(conversation).copied().unwrap_or_default();
             (*seen < head)
-                .then(|| format!("{observer} has seen {} of {} in {conversation}", seen.1, head.1))
+                .then(|| format!("{observer} is at seq {} of {} in {conversation}", seen.1, head.1))
         });
         behind.take(5).collect()
     }
@@ -369,15 +366,15 @@ impl Ledger {
     pub fn unacknowledged(&self) -> Vec<String> {
         let inner = self.lock();
         let waiting = inner.waiting.iter().filter_map(|name| inner.sends.get(name));
-        let words = waiting.map(|sent| {
+        let descriptions = waiting.map(|sent| {
             format!(
-                "{} to {} since {} ms",
+                "no ack for the message that {} sent to {} at {} ms",
                 sent.sender,
                 sent.conversation,
                 sent.sent_ms.saturating_sub(inner.origin_ms)
             )
         });
-        words.take(5).collect()
+        descriptions.take(5).collect()
     }
 
     /// Returns whether the message has been acknowledged.
@@ -395,7 +392,7 @@ impl Ledger {
     /// Returns the messages delivered to guests.
     #[must_use]
     pub fn guest_deliveries(&self) -> Vec<GuestDelivery> {
-        self.lock().shown.clone()
+        self.lock().guest_deliveries.clone()
     }
 
     /// Returns the number of lost sessions by region.
@@ -428,27 +425,27 @@ impl Ledger {
             let first = first
                 .map(|(conversation, finding)| format!("{conversation}: {finding:?}"))
                 .unwrap_or_default();
-            inner.broken(invariant, now_ms, format!("{count}; the first: {first}"));
+            inner.record_violation(invariant, now_ms, format!("{count} in total; first: {first}"));
         }
-        (inner.broken.clone(), counts)
+        (inner.violations.clone(), counts)
     }
 }
 
 impl Inner {
-    fn reaches(&mut self, conversation: ConversationId, place: (u64, u64)) {
+    fn advance_head(&mut self, conversation: ConversationId, position: (u64, u64)) {
         let head = self.heads.entry(conversation).or_default();
-        *head = place.max(*head);
+        *head = position.max(*head);
     }
 
-    fn broken(&mut self, invariant: &str, now_ms: u64, what: String) {
+    fn record_violation(&mut self, invariant: &str, now_ms: u64, what: String) {
         let at_ms = now_ms.saturating_sub(self.origin_ms);
-        self.note(now_ms, invariant, &what);
-        if self.broken.len() < BROKEN_MAX {
-            self.broken.push(Violation { invariant: invariant.to_owned(), at_ms, what });
+        self.hash_event(now_ms, invariant, &what);
+        if self.violations.len() < VIOLATIONS_MAX {
+            self.violations.push(Violation { invariant: invariant.to_owned(), at_ms, what });
         }
     }
 
-    fn note(&mut self, now_ms: u64, who: &str, what: &str) {
+    fn hash_event(&mut self, now_ms: u64, who: &str, what: &str) {
         self.for_hash.extend_from_slice(&now_ms.to_be_bytes());
         self.for_hash.extend_from_slice(who.as_bytes());
         self.for_hash.push(b' ');

@@ -31,18 +31,18 @@ pub struct Machine {
     /// Clock seconds per true second.
     rate: f64,
     /// Time elapsed on the machine's monotonic clock.
-    shown: Duration,
+    elapsed: Duration,
     /// Offset of the wall clock in milliseconds.
-    off_ms: i64,
+    offset_ms: i64,
     rng: SmallRng,
 }
 
 struct Process {
     runtime: Runtime,
-    /// Start time of the process on the runtime's clock. `began_shown` is the same on the
-    /// machine's.
-    began: Instant,
-    began_shown: Duration,
+    /// Start time of the process on the runtime's clock. `started_elapsed` is the same time on the
+    /// machine's clock.
+    started: Instant,
+    started_elapsed: Duration,
 }
 
 impl Machine {
@@ -56,8 +56,8 @@ impl Machine {
             process: None,
             is_paused: false,
             rate: 1.0,
-            shown: Duration::ZERO,
-            off_ms: 0,
+            elapsed: Duration::ZERO,
+            offset_ms: 0,
             rng,
         }
     }
@@ -91,14 +91,14 @@ impl Machine {
             .rng_seed(seed)
             .unhandled_panic(UnhandledPanic::Ignore)
             .build()?;
-        let began = runtime.block_on(async {
+        let started = runtime.block_on(async {
             // Timers have millisecond resolution, so align the start to a millisecond.
             tokio::time::sleep(Duration::from_millis(1)).await;
             Instant::now()
         });
         runtime.spawn(main);
         self.is_paused = false;
-        self.process = Some(Process { runtime, began, began_shown: self.shown });
+        self.process = Some(Process { runtime, started, started_elapsed: self.elapsed });
         Ok(())
     }
 
@@ -117,7 +117,7 @@ impl Machine {
     /// Sets the rate of the clocks and shifts the wall clock by `jump_ms`.
     pub fn set_clock(&mut self, rate: f64, jump_ms: i64) {
         self.rate = rate;
-        self.off_ms += jump_ms;
+        self.offset_ms += jump_ms;
     }
 
     /// Returns a handle to the process's runtime.
@@ -135,14 +135,14 @@ impl Machine {
     /// Runs the machine for one tick of virtual time.
     pub fn run(&mut self, fabric: &Fabric, tick: Duration) {
         self.enter(fabric);
-        self.shown += tick.mul_f64(self.rate);
+        self.elapsed += tick.mul_f64(self.rate);
         let Some(process) = self.process.as_ref().filter(|_| !self.is_paused) else { return };
-        let until = process.began + (self.shown - process.began_shown);
+        let until = process.started + (self.elapsed - process.started_elapsed);
         process.runtime.block_on(async {
-            let stood = until.saturating_duration_since(Instant::now());
-            if stood > 2 * tick.mul_f64(self.rate) {
+            let lag = until.saturating_duration_since(Instant::now());
+            if lag > 2 * tick.mul_f64(self.rate) {
                 // The process was paused, so all of that time elapses at once.
-                tokio::time::advance(stood - tick.mul_f64(self.rate)).await;
+                tokio::time::advance(lag - tick.mul_f64(self.rate)).await;
             }
             tokio::time::sleep_until(until).await;
         });
@@ -151,9 +151,9 @@ impl Machine {
     /// Makes this thread use this machine's clocks and sockets.
     fn enter(&self, fabric: &Fabric) {
         fabric.set_current(self.host);
-        let off = Duration::from_millis(self.off_ms.unsigned_abs());
-        let wall = EPOCH + self.shown;
-        let wall = if self.off_ms < 0 { wall.saturating_sub(off) } else { wall + off };
-        hooks::set_clocks(UPTIME + self.shown, wall);
+        let offset = Duration::from_millis(self.offset_ms.unsigned_abs());
+        let wall = EPOCH + self.elapsed;
+        let wall = if self.offset_ms < 0 { wall.saturating_sub(offset) } else { wall + offset };
+        hooks::set_clocks(UPTIME + self.elapsed, wall);
     }
 }

@@ -34,7 +34,7 @@ pub struct RegionOutage {
     pub from_ms: u64,
     pub to_ms: Option<u64>,
     /// Time at which every live core in the other regions had detected the outage.
-    pub noticed_ms: Option<u64>,
+    pub detected_ms: Option<u64>,
     /// Time at which other regions served all of the region's multi-region shards.
     pub served_ms: Option<u64>,
     /// Number of acknowledged messages stored only in this region, and the age of the oldest in
@@ -52,9 +52,9 @@ struct MembershipFault {
 impl MembershipFault {
     /// Returns whether it is illegitimate for `node` to start a term now. A claim that was in
     /// progress when the core was isolated may still finish.
-    fn usurps(&self, node: &NodeId, now: Duration) -> bool {
-        let is_it = self.shut_out.as_ref().is_none_or(|shut_out| shut_out == node);
-        is_it && now > self.since + SHUT_OUT_GRACE
+    fn forbids_takeover(&self, node: &NodeId, now: Duration) -> bool {
+        let applies = self.shut_out.as_ref().is_none_or(|shut_out| shut_out == node);
+        applies && now > self.since + SHUT_OUT_GRACE
     }
 }
 
@@ -69,7 +69,7 @@ pub struct Observer {
     pub takeovers: u64,
     /// Takeovers from a live owner that were caused by an isolated core or false gossip. They are
     /// violations only in scenarios without other faults.
-    pub usurped: Vec<String>,
+    pub illegitimate_takeovers: Vec<String>,
     membership_faults: Vec<MembershipFault>,
     /// The peak number of tasks on any node, and that node's name.
     pub most_tasks: (usize, String),
@@ -77,13 +77,19 @@ pub struct Observer {
 
 impl Observer {
     /// Records the loss or drain of a region. Call this before injecting the fault.
-    pub fn leaves(&mut self, cluster: &Cluster, ledger: &Ledger, region: RegionId, is_drain: bool) {
+    pub fn begin_outage(
+        &mut self,
+        cluster: &Cluster,
+        ledger: &Ledger,
+        region: RegionId,
+        is_drain: bool,
+    ) {
         let at_risk = if is_drain { BTreeMap::new() } else { at_risk(cluster, ledger, region) };
         for ((class, _), (count, _)) in &at_risk {
             if *class == Durability::MultiRegion && *count > 0 {
                 let what =
-                    format!("{count} acknowledged multi-region messages stand in one region only");
-                ledger.broken("durability", millis(cluster.now()), what);
+                    format!("{count} acknowledged multi-region messages exist in only one region");
+                ledger.record_violation("durability", millis(cluster.now()), what);
             }
         }
         self.outages.push(RegionOutage {
@@ -91,14 +97,14 @@ impl Observer {
             is_drain,
             from_ms: millis(cluster.now()),
             to_ms: None,
-            noticed_ms: None,
+            detected_ms: None,
             served_ms: None,
             at_risk,
         });
     }
 
     /// Records that a region has returned.
-    pub fn returns(&mut self, now: Duration, region: RegionId) {
+    pub fn end_outage(&mut self, now: Duration, region: RegionId) {
         for outage in self
             .outages
             .iter_mut()
@@ -118,8 +124,8 @@ impl Observer {
         }
         self.count_terms(cluster);
         for outage in self.outages.iter_mut().filter(|outage| outage.to_ms.is_none()) {
-            if outage.noticed_ms.is_none() && is_noticed(cluster, outage) {
-                outage.noticed_ms = Some(now_ms);
+            if outage.detected_ms.is_none() && is_detected(cluster, outage) {
+                outage.detected_ms = Some(now_ms);
             }
             if outage.served_ms.is_none() && is_served_elsewhere(cluster, outage.region) {
                 outage.served_ms = Some(now_ms);
@@ -140,9 +146,10 @@ impl Observer {
                 if self
                     .membership_faults
                     .iter()
-                    .any(|membership_fault| membership_fault.usurps(node, cluster.now()))
+                    .any(|membership_fault| membership_fault.forbids_takeover(node, cluster.now()))
                 {
-                    self.usurped.push(format!("{node} took {}", shard.shard));
+                    self.illegitimate_takeovers
+                        .push(format!("{node} took over {} from a live owner", shard.shard));
                 }
             }
         }
@@ -185,13 +192,13 @@ pub fn forked(cluster: &Cluster) -> Vec<ShardId> {
     cluster.cores().flat_map(of).collect()
 }
 
-/// Returns those of `shards` that no core serves in the regions selected by `counts`.
+/// Returns those of `shards` that no core serves in the regions selected by `include`.
 fn without_owner(
     cluster: &Cluster,
     mut shards: Vec<ShardId>,
-    counts: impl Fn(RegionId) -> bool,
+    include: impl Fn(RegionId) -> bool,
 ) -> Vec<ShardId> {
-    for (_, _, core) in cluster.cores().filter(|(node, _, _)| counts(node.region)) {
+    for (_, _, core) in cluster.cores().filter(|(node, _, _)| include(node.region)) {
         let status = core.status();
         shards.retain(|shard| !status.serving().any(|served| served.shard == *shard));
     }
@@ -212,14 +219,16 @@ pub fn panicked(cluster: &Cluster) -> Vec<String> {
 }
 
 /// Returns whether other regions have live cores and all of them have detected the outage.
-fn is_noticed(cluster: &Cluster, outage: &RegionOutage) -> bool {
-    let gone = cluster.nodes_of(outage.region);
+fn is_detected(cluster: &Cluster, outage: &RegionOutage) -> bool {
+    let lost_nodes = cluster.nodes_of(outage.region);
     let mut others = cluster.cores().filter(|(node, _, _)| node.region != outage.region).peekable();
     others.peek().is_some()
         && others.all(|(_, mesh, _)| {
             let membership = mesh.membership();
             let membership = membership.borrow();
-            !gone.iter().any(|node| node.role == NodeRole::Core && membership.is_serving(node))
+            !lost_nodes
+                .iter()
+                .any(|node| node.role == NodeRole::Core && membership.is_serving(node))
         })
 }
 
@@ -240,15 +249,15 @@ fn at_risk(
     let others = cluster.resources.world.regions.iter().filter(|other| other.id != region);
     let elsewhere: HashSet<String> =
         others.flat_map(|other| messages_at(cluster, other.id)).map(|(id, ..)| id).collect();
-    let mut alone: BTreeMap<String, (DurabilityScope, u64)> = BTreeMap::new();
+    let mut unreplicated: BTreeMap<String, (DurabilityScope, u64)> = BTreeMap::new();
     for (id, scope, ts_ms) in messages_at(cluster, region) {
         if !elsewhere.contains(&id) && ledger.is_acked(&id) {
-            alone.insert(id, (scope, ts_ms));
+            unreplicated.insert(id, (scope, ts_ms));
         }
     }
     let now_ms = millis(crate::machine::EPOCH + cluster.now());
     let mut at_risk: BTreeMap<DurabilityScope, (u64, u64)> = BTreeMap::new();
-    for (scope, ts_ms) in alone.into_values() {
+    for (scope, ts_ms) in unreplicated.into_values() {
         let (count, oldest_ms) = at_risk.entry(scope).or_default();
         *count += 1;
         *oldest_ms = (*oldest_ms).max(now_ms.saturating_sub(ts_ms));

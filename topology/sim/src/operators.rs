@@ -89,14 +89,14 @@ impl Operators {
         };
         let (node, core) = (cores[at].0.clone(), cores[at].2.clone());
         drop(cores);
-        cluster
-            .fabric
-            .note(format!("{} {id} to {} by {node}", cluster.now().as_micros(), to.0).as_bytes());
-        ledger.timeline.add("an operator", format!("moves {id} to region {} via {node}", to.0));
-        let Some(there) = cluster.machine(&node).and_then(|machine| machine.handle()) else {
+        cluster.fabric.add_to_hash(
+            format!("{} {id} to {} by {node}", cluster.now().as_micros(), to.0).as_bytes(),
+        );
+        ledger.timeline.add("operator", format!("moves {id} to region {} via {node}", to.0));
+        let Some(runtime) = cluster.machine(&node).and_then(|machine| machine.handle()) else {
             return;
         };
-        there.spawn(async move {
+        runtime.spawn(async move {
             match tokio::time::timeout(MOVE_TIMEOUT, core.move_conversation(id, to)).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(refusal)) => {

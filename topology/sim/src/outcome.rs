@@ -216,7 +216,7 @@ pub struct Counts {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Entry {
     pub at_ms: u64,
-    /// The source of the event, such as `r1/core/1`, `ann` or `the world`.
+    /// The source of the event, such as `r1/core/1`, `ann` or `simulator`.
     pub who: String,
     pub what: String,
 }

@@ -23,10 +23,22 @@ mod verdict;
 
 use crate::outcome::Outcome;
 
-/// Renders the report as a self-contained HTML page.
+/// Renders the report as a self-contained HTML page. See [`replay_command`] for `source`.
 #[must_use]
-pub fn html(outcome: &Outcome) -> String {
-    page::html(outcome)
+pub fn html(outcome: &Outcome, source: Option<&str>) -> String {
+    page::html(outcome, &replay_command(source, outcome.seed))
+}
+
+/// Returns the shell command that repeats a run. `source` is the name of a built-in scenario, the
+/// path of a scenario file, or `None` for the random scenario of `seed`.
+#[must_use]
+pub fn replay_command(source: Option<&str>, seed: u64) -> String {
+    let Some(source) = source else { return format!("hearth sim replay {seed}") };
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
+    if !source.is_empty() && source.chars().all(is_plain) {
+        return format!("hearth sim run {source} --seed {seed}");
+    }
+    format!("hearth sim run '{}' --seed {seed}", source.replace('\'', r"'\''"))
 }
 
 /// Serializes the outcome as one line of JSON without a trailing newline. Non-finite numbers become

@@ -56,7 +56,7 @@ pub struct RunOptions {
     /// Seed for all random choices.
     pub seed: u64,
     /// Whether to record every message in the timeline.
-    pub everything: bool,
+    pub verbose: bool,
     /// The protocol step to break, if any.
     pub mutant: Option<Mutant>,
     /// Updated with the current virtual time in milliseconds during the run.
@@ -123,11 +123,11 @@ fn run_in_fresh_thread(scenario: &Scenario, options: &RunOptions) -> anyhow::Res
 }
 
 fn simulate(scenario: &Scenario, options: &RunOptions) -> anyhow::Result<Outcome> {
-    let timeline = Timeline::new(options.everything);
+    let timeline = Timeline::new(options.verbose);
     let subscriber = tracing_subscriber::registry().with(timeline.clone());
     let _logs = tracing::subscriber::set_default(subscriber);
     let mut run = Run::build(scenario, options, timeline)?;
-    let outcome = run.play();
+    let outcome = run.execute();
     // Nodes hold sockets of the simulated network, so they must be dropped before it.
     run.teardown();
     outcome
@@ -159,20 +159,25 @@ impl<'a> Run<'a> {
             cluster.features = Features::all_except(&Feature::ALL);
         }
         let ledger = Ledger::new(timeline);
-        let (phase, wanted) = watch::channel(Phase::Settle);
+        let (phase, phase_rx) = watch::channel(Phase::Settle);
         let mut flaps = BTreeMap::new();
         let mut workloads = BTreeMap::new();
         for region in &scenario.world.regions {
             cluster.start_clients(region.id)?;
-            let (flap_out, flap) = watch::channel(None);
-            flaps.insert(region.id, flap_out);
+            let (flap_tx, flap) = watch::channel(None);
+            flaps.insert(region.id, flap_tx);
             let handle = cluster
                 .clients(region.id)
                 .and_then(|machine| machine.handle())
                 .context("clients")?;
             let _inside = handle.enter();
-            let workload =
-                Workload::new(region.id, &cluster.resources, ledger.clone(), wanted.clone(), flap);
+            let workload = Workload::new(
+                region.id,
+                &cluster.resources,
+                ledger.clone(),
+                phase_rx.clone(),
+                flap,
+            );
             workloads.insert(region.id, workload);
         }
         let injector = Injector::new(flaps);
@@ -191,7 +196,7 @@ impl<'a> Run<'a> {
         })
     }
 
-    fn play(&mut self) -> anyhow::Result<Outcome> {
+    fn execute(&mut self) -> anyhow::Result<Outcome> {
         for node in self.scenario.world.nodes() {
             self.cluster.start(&node)?;
         }
@@ -248,7 +253,7 @@ impl<'a> Run<'a> {
     /// Adds the clients' sends and observations to the hash.
     fn hash_client_view(&mut self) {
         let fabric = &mut self.cluster.fabric;
-        self.ledger.drain_for_hash(|bytes| fabric.note(bytes));
+        self.ledger.drain_for_hash(|bytes| fabric.add_to_hash(bytes));
     }
 
     fn run_for(&mut self, time: Duration) -> anyhow::Result<()> {
@@ -263,15 +268,15 @@ impl<'a> Run<'a> {
         &mut self,
         what: &str,
         within: Duration,
-        is_so: impl Fn(&mut Self) -> bool,
+        condition: impl Fn(&mut Self) -> bool,
     ) -> anyhow::Result<()> {
-        if !self.poll_until(within, is_so)? {
+        if !self.poll_until(within, condition)? {
             let entries = self.ledger.timeline.entries();
             let last =
                 entries.iter().rev().take(20).map(|entry| format!("{} {}", entry.who, entry.what));
             let last: Vec<String> = last.collect();
             bail!(
-                "timed out after {} s, waiting until {what}; last: {}",
+                "timed out after {} s waiting until {what}; last events: {}",
                 within.as_secs(),
                 last.join("; ")
             );
@@ -282,7 +287,7 @@ impl<'a> Run<'a> {
     fn poll_until(
         &mut self,
         within: Duration,
-        is_so: impl Fn(&mut Self) -> bool,
+        condition: impl Fn(&mut Self) -> bool,
     ) -> anyhow::Result<bool> {
         let end = self.cluster.now() + within;
         let mut sample = self.cluster.now();
@@ -290,7 +295,7 @@ impl<'a> Run<'a> {
             self.step()?;
             if self.cluster.now() >= sample {
                 sample = self.cluster.now() + OBSERVE_INTERVAL;
-                if is_so(self) {
+                if condition(self) {
                     return Ok(true);
                 }
             }
@@ -305,8 +310,8 @@ impl<'a> Run<'a> {
         origin: Duration,
     ) -> anyhow::Result<Vec<(Fault, Duration, Duration)>> {
         let end = origin + Duration::from_millis(self.scenario.load_ms);
-        let calm = end.saturating_sub(Duration::from_millis(self.scenario.quiet_ms));
-        let mut plan = schedule(&self.scenario.faults, origin, calm);
+        let quiet_start = end.saturating_sub(Duration::from_millis(self.scenario.quiet_ms));
+        let mut plan = schedule(&self.scenario.faults, origin, quiet_start);
         let mut spans: Vec<(Fault, Duration, Duration)> = Vec::new();
         let mut operators = [Durability::MultiRegion, Durability::Region].map(|class| {
             Operators::new(class, self.scenario, conversations, self.options.seed, origin)
@@ -315,9 +320,9 @@ impl<'a> Run<'a> {
         while self.cluster.now() < end {
             while plan.first().is_some_and(|next| next.at <= self.cluster.now()) {
                 let FaultEvent { fault, begins, .. } = plan.remove(0);
-                self.turn(&fault, begins, &mut spans)?;
+                self.apply_fault_event(&fault, begins, &mut spans)?;
             }
-            if self.cluster.now() < calm {
+            if self.cluster.now() < quiet_start {
                 operators
                     .iter_mut()
                     .for_each(|operators| operators.advance(&mut self.cluster, &self.ledger));
@@ -333,22 +338,26 @@ impl<'a> Run<'a> {
         Ok(spans)
     }
 
-    fn turn(
+    fn apply_fault_event(
         &mut self,
         fault: &Fault,
         begins: bool,
         spans: &mut Vec<(Fault, Duration, Duration)>,
     ) -> anyhow::Result<()> {
         let now = self.cluster.now();
-        let words = fault.describe(&self.scenario.world);
-        self.cluster.fabric.note(format!("{} {begins} {words}", now.as_micros()).as_bytes());
-        self.ledger.timeline.add("the world", if begins { words } else { format!("end: {words}") });
+        let description = fault.describe(&self.scenario.world);
+        self.cluster
+            .fabric
+            .add_to_hash(format!("{} {begins} {description}", now.as_micros()).as_bytes());
+        self.ledger
+            .timeline
+            .add("simulator", if begins { description } else { format!("end: {description}") });
         if let Fault::LoseRegion { region } | Fault::DrainRegion { region } = fault {
             if begins {
                 let is_drain = matches!(fault, Fault::DrainRegion { .. });
-                self.observer.leaves(&self.cluster, &self.ledger, *region, is_drain);
+                self.observer.begin_outage(&self.cluster, &self.ledger, *region, is_drain);
             } else {
-                self.observer.returns(now, *region);
+                self.observer.end_outage(now, *region);
             }
         }
         self.observer.membership_fault(fault, now, begins);
@@ -364,25 +373,27 @@ impl<'a> Run<'a> {
 
     fn converge(&mut self) -> anyhow::Result<()> {
         let within = Duration::from_millis(self.scenario.converge_ms);
-        let is_over = |run: &mut Self| {
+        let has_converged = |run: &mut Self| {
             run.ledger.waiting() == 0
                 && run.ledger.behind().is_empty()
                 && observe::unserved(&run.cluster).is_empty()
                 && observe::forked(&run.cluster).is_empty()
         };
-        if self.poll_until(within, is_over)? {
+        if self.poll_until(within, has_converged)? {
             return Ok(());
         }
-        let mut why = self.ledger.unacknowledged();
-        why.extend(self.ledger.behind());
-        why.extend(
+        let mut reasons = self.ledger.unacknowledged();
+        reasons.extend(self.ledger.behind());
+        reasons.extend(
             observe::unserved(&self.cluster).iter().map(|shard| format!("no core serves {shard}")),
         );
-        why.extend(
-            observe::forked(&self.cluster).iter().map(|shard| format!("{shard} is not salvaged")),
+        reasons.extend(
+            observe::forked(&self.cluster)
+                .iter()
+                .map(|shard| format!("{shard} still has changes to salvage")),
         );
-        let what = format!("{} s after the load: {}", within.as_secs(), why.join("; "));
-        self.ledger.broken("not-converged", millis(self.cluster.now()), what);
+        let what = format!("{} s after the load: {}", within.as_secs(), reasons.join("; "));
+        self.ledger.record_violation("not-converged", millis(self.cluster.now()), what);
         Ok(())
     }
 
@@ -428,14 +439,16 @@ struct FaultEvent {
 }
 
 /// Returns the start and end events of the faults in order. All faults end by the quiet period.
-fn schedule(faults: &[Planned], origin: Duration, calm: Duration) -> Vec<FaultEvent> {
+fn schedule(faults: &[Planned], origin: Duration, quiet_start: Duration) -> Vec<FaultEvent> {
     let mut schedule = Vec::new();
     for Planned { at_ms, for_ms, fault } in faults {
         let at = origin + Duration::from_millis(*at_ms);
-        if at >= calm {
+        if at >= quiet_start {
             continue;
         }
-        let end = for_ms.map_or(calm, |for_ms| at + Duration::from_millis(for_ms)).min(calm);
+        let end = for_ms
+            .map_or(quiet_start, |for_ms| at + Duration::from_millis(for_ms))
+            .min(quiet_start);
         schedule.push(FaultEvent { at, begins: true, fault: fault.clone() });
         schedule.push(FaultEvent { at: end, begins: false, fault: fault.clone() });
     }

@@ -36,11 +36,7 @@ pub struct Scenario {
 /// Returns a copy of `world` with this fence mode in every zone.
 #[must_use]
 pub fn with_fence(world: &World, fence: Fence) -> World {
-    let zones = world.zones.iter().map(|zone| Zone { fence, ..zone.clone() });
-    let zones = zones.collect();
-    let mut world = world.clone();
-    world.zones = zones;
-    world
+    with_zones(world, |zone| zone.fence = fence)
 }
 
 /// Returns a copy of `world` with this number of edges in every region.
@@ -54,20 +50,18 @@ pub fn with_edges(world: &World, edges: u16) -> World {
 /// Returns a copy of `world` with this `max_rpo` in every zone. `None` disables automatic failover.
 #[must_use]
 pub fn with_max_rpo(world: &World, max_rpo: Option<Duration>) -> World {
-    let zones = world.zones.iter().map(|zone| Zone { max_rpo, ..zone.clone() });
-    let zones = zones.collect();
-    let mut world = world.clone();
-    world.zones = zones;
-    world
+    with_zones(world, |zone| zone.max_rpo = max_rpo)
 }
 
 /// Returns a copy of `world` with this log retention in every zone.
 #[must_use]
 pub fn with_log_kept(world: &World, log_kept: Duration) -> World {
-    let zones = world.zones.iter().map(|zone| Zone { log_kept, ..zone.clone() });
-    let zones = zones.collect();
+    with_zones(world, |zone| zone.log_kept = log_kept)
+}
+
+fn with_zones(world: &World, change: impl FnMut(&mut Zone)) -> World {
     let mut world = world.clone();
-    world.zones = zones;
+    world.zones.iter_mut().for_each(change);
     world
 }
 
@@ -123,8 +117,8 @@ impl Scenario {
     /// Returns whether a region may be failed over, manually or automatically.
     #[must_use]
     pub fn fails_over(&self) -> bool {
-        let by_itself = self.world.zones.iter().any(|zone| zone.max_rpo.is_some());
-        by_itself
+        let is_automatic = self.world.zones.iter().any(|zone| zone.max_rpo.is_some());
+        is_automatic
             || self.faults.iter().any(|planned| matches!(planned.fault, Fault::FailOver { .. }))
     }
 }

@@ -13,11 +13,11 @@ use hearth_sim::scenario::Scenario;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 /// Number of events printed before an invariant violation.
-const AROUND: usize = 25;
+const PRECEDING_EVENTS: usize = 25;
 
 /// Prints a line to stdout. Write errors, such as a closed pipe, are ignored.
-pub(crate) fn line(words: fmt::Arguments<'_>) {
-    let _ = writeln!(io::stdout(), "{words}");
+pub(crate) fn line(text: fmt::Arguments<'_>) {
+    let _ = writeln!(io::stdout(), "{text}");
 }
 
 /// Prints an error to stderr.
@@ -56,8 +56,9 @@ impl RunBar {
 
 /// Creates the progress bar for one run, which shows virtual time against an estimated total.
 pub(crate) fn run_bar(scenario: &Scenario, progress: &Arc<AtomicU64>, quiet: bool) -> RunBar {
-    let about_ms = scenario.load_ms + 8_000;
-    let bar = bar(Some(about_ms / 1_000), "{bar:30} {pos} of about {len} virtual seconds", quiet);
+    let estimated_ms = scenario.load_ms + 8_000;
+    let bar =
+        bar(Some(estimated_ms / 1_000), "{bar:30} {pos} of about {len} virtual seconds", quiet);
     if !bar.is_hidden() {
         let (bar, progress) = (bar.clone(), Arc::clone(progress));
         // The thread exits when the bar is finished.
@@ -103,7 +104,7 @@ pub(crate) fn tally(tally: &Tally, bar: &ProgressBar, json: bool) {
         let verdict = if *broken == 0 {
             "all invariants held".to_owned()
         } else {
-            format!("{broken} BROKEN")
+            format!("{broken} FAILED")
         };
         line(format_args!(
             "{seeds} seeds: {verdict}; {:.0} virtual s in {:.0} CPU s ({:.0}x), {acked} \
@@ -174,7 +175,7 @@ pub(crate) fn outcome(outcome: &Outcome, json: bool, command: &str) {
 fn failure(outcome: &Outcome, command: &str) {
     let Some(first) = outcome.broken.first() else { return };
     line(format_args!(
-        "BROKEN: {} seed {}: {} at {} ms: {}",
+        "FAILED: {} seed {}: {} at {} ms: {}",
         outcome.scenario, outcome.seed, first.invariant, first.at_ms, first.what
     ));
     for more in outcome.broken.iter().skip(1).take(4) {
@@ -182,7 +183,7 @@ fn failure(outcome: &Outcome, command: &str) {
     }
     let until = outcome.timeline.partition_point(|entry| entry.at_ms <= first.at_ms);
     line(format_args!("  preceding events:"));
-    for entry in &outcome.timeline[until.saturating_sub(AROUND)..until] {
+    for entry in &outcome.timeline[until.saturating_sub(PRECEDING_EVENTS)..until] {
         event(entry);
     }
     line(format_args!("  to replay: {command}"));

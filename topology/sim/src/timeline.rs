@@ -16,9 +16,9 @@ use tracing_subscriber::registry::LookupSpan;
 
 use crate::outcome::Entry;
 
-/// Maximum number of entries without `everything`. The oldest are dropped first.
+/// Maximum number of entries without `verbose`. The oldest are dropped first.
 const LINES_MAX: usize = 4_000;
-/// Maximum number of entries with `everything`.
+/// Maximum number of entries with `verbose`.
 const ALL_LINES_MAX: usize = 400_000;
 
 thread_local! {
@@ -35,7 +35,7 @@ pub fn enter(name: &str) {
 
 /// Attributes subsequent log lines to the simulator itself.
 pub fn leave() {
-    enter("the world");
+    enter("simulator");
 }
 
 /// The timeline of one run. Cheap to clone.
@@ -48,16 +48,16 @@ pub struct Timeline {
 struct Inner {
     now_ms: u64,
     origin_ms: u64,
-    everything: bool,
+    verbose: bool,
     lines: VecDeque<Entry>,
 }
 
 impl Timeline {
-    /// Creates an empty timeline. With `everything`, it also records each message and debug logs.
+    /// Creates an empty timeline. With `verbose`, it also records each message and debug logs.
     #[must_use]
-    pub fn new(everything: bool) -> Self {
+    pub fn new(verbose: bool) -> Self {
         let timeline = Self::default();
-        timeline.lock().everything = everything;
+        timeline.lock().verbose = verbose;
         timeline
     }
 
@@ -79,16 +79,16 @@ impl Timeline {
     pub fn add(&self, who: impl Into<String>, what: impl Into<String>) {
         let mut inner = self.lock();
         let at_ms = inner.now_ms.saturating_sub(inner.origin_ms);
-        let most = if inner.everything { ALL_LINES_MAX } else { LINES_MAX };
-        if inner.lines.len() >= most {
+        let limit = if inner.verbose { ALL_LINES_MAX } else { LINES_MAX };
+        if inner.lines.len() >= limit {
             inner.lines.pop_front();
         }
         inner.lines.push_back(Entry { at_ms, who: who.into(), what: what.into() });
     }
 
-    /// Adds an event only if `everything` is set.
+    /// Adds an event only if `verbose` is set.
     pub fn detail(&self, who: &str, what: impl FnOnce() -> String) {
-        if self.lock().everything {
+        if self.lock().verbose {
             self.add(who, what());
         }
     }
@@ -112,22 +112,22 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Timeline {
 
     fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
         let metadata = event.metadata();
-        let ours = metadata.target().starts_with("hearth_");
-        let most = if self.lock().everything { Level::DEBUG } else { Level::INFO };
-        if !ours || *metadata.level() > most {
+        let is_hearth = metadata.target().starts_with("hearth_");
+        let limit = if self.lock().verbose { Level::DEBUG } else { Level::INFO };
+        if !is_hearth || *metadata.level() > limit {
             return;
         }
-        let mut words = EventText::default();
-        event.record(&mut words);
+        let mut text = EventText::default();
+        event.record(&mut text);
         let spans = context.event_scope(event).into_iter().flatten();
         let shard =
             spans.into_iter().find_map(|span| span.extensions().get::<SpanShard>()?.0.clone());
         if let Some(shard) = shard {
-            words.fields.push_str(" of ");
-            words.fields.push_str(&shard);
+            text.fields.push_str(" of ");
+            text.fields.push_str(&shard);
         }
         let who = CURRENT_MACHINE.with_borrow(String::clone);
-        self.add(who, words.message + &words.fields);
+        self.add(who, text.message + &text.fields);
     }
 }
 

@@ -88,8 +88,8 @@ pub fn logs(
         {
             return Ok((logs, frames));
         }
-        let again = cluster.now() + OBSERVE_INTERVAL;
-        while cluster.now() < again {
+        let retry_at = cluster.now() + OBSERVE_INTERVAL;
+        while cluster.now() < retry_at {
             cluster.step();
         }
     }
@@ -97,10 +97,10 @@ pub fn logs(
 
 /// Returns the shards that a conversation may have been in.
 fn possible_shards(world: &World, conversation: &SimConversation) -> Vec<ShardId> {
-    let born = conversation.id.shard;
+    let original = conversation.id.shard;
     let regions =
-        world.zone(born.zone).map_or_else(|| vec![born.home], |zone| zone.regions.clone());
-    regions.into_iter().map(|home| ShardId { home, ..born }).collect()
+        world.zone(original.zone).map_or_else(|| vec![original.home], |zone| zone.regions.clone());
+    regions.into_iter().map(|home| ShardId { home, ..original }).collect()
 }
 
 fn logs_now(
@@ -108,7 +108,7 @@ fn logs_now(
     world: &World,
     conversations: &[SimConversation],
 ) -> anyhow::Result<(Logs, Frames)> {
-    let there = cluster.store_runtime().context("the replicas are not running")?;
+    let runtime = cluster.store_runtime().context("the replicas are not running")?;
     let shards: BTreeSet<ShardId> = conversations
         .iter()
         .flat_map(|conversation| possible_shards(world, conversation))
@@ -117,7 +117,7 @@ fn logs_now(
     for conversation in conversations {
         let (store, read, id) =
             (cluster.store.store(conversation.id.shard.home), Arc::clone(&read), conversation.id);
-        there.spawn(async move {
+        runtime.spawn(async move {
             if let Ok(changes) = store.changes(id, 0, CHANGES_MAX).await {
                 let changes = changes.into_iter().map(Recorded::into_change).collect();
                 read.lock().0.insert(id, changes);
@@ -126,7 +126,7 @@ fn logs_now(
     }
     for shard in shards.iter().copied() {
         let (replicas, read) = (Arc::clone(&cluster.store), Arc::clone(&read));
-        there.spawn(async move {
+        runtime.spawn(async move {
             if let Ok(frames) = durable::read(replicas, shard).await {
                 read.lock().1.insert(shard, frames);
             }
@@ -147,14 +147,15 @@ fn logs_now(
 #[must_use]
 pub fn judge(evidence: &Evidence<'_>) -> Outcome {
     let now_ms = millis(evidence.cluster.now());
-    let broken = |invariant: &str, what: String| evidence.ledger.broken(invariant, now_ms, what);
+    let broken =
+        |invariant: &str, what: String| evidence.ledger.record_violation(invariant, now_ms, what);
     for conversation in evidence.conversations {
         if !evidence.logs.contains_key(&conversation.id) {
             broken("unreadable", format!("the log of {} could not be read", conversation.id));
         }
     }
-    for change in evidence.logs.values() {
-        dense(change).into_iter().for_each(|what| broken("dense", what));
+    for log in evidence.logs.values() {
+        check_contiguous(log).into_iter().for_each(|what| broken("dense", what));
     }
     let renames = evidence.ledger.renames();
     for (id, log) in evidence.logs {
@@ -170,7 +171,10 @@ pub fn judge(evidence: &Evidence<'_>) -> Outcome {
         if u128::from(change.ts_ms) > latest.as_millis() {
             broken(
                 "future",
-                format!("{} at ver {} has a time in the future", change.conversation, change.ver),
+                format!(
+                    "{} at ver {} has a timestamp in the future",
+                    change.conversation, change.ver
+                ),
             );
         }
     }
@@ -192,39 +196,41 @@ pub fn judge(evidence: &Evidence<'_>) -> Outcome {
     for panic in panics::recorded().into_iter().chain(panicked(evidence.cluster)) {
         broken("panic", panic);
     }
-    let is_membership_fault =
-        |fault: &Fault| matches!(fault, Fault::ShutOut { .. } | Fault::Liar { .. });
     // With other faults, the owner may really have failed.
-    if evidence.scenario.faults.iter().all(|planned| is_membership_fault(&planned.fault)) {
-        evidence.observer.usurped.iter().for_each(|what| broken("usurped", what.clone()));
+    if evidence.scenario.faults.iter().all(|planned| planned.fault.is_membership_fault()) {
+        evidence
+            .observer
+            .illegitimate_takeovers
+            .iter()
+            .for_each(|what| broken("usurped", what.clone()));
     }
     let (tasks, node) = &evidence.observer.most_tasks;
     if *tasks > TASKS_MAX {
-        broken("unbounded", format!("{tasks} tasks on {node} at once"));
+        broken("unbounded", format!("{tasks} concurrent tasks on {node}"));
     }
     let (broken, counts) = evidence.ledger.close(now_ms);
     figures::outcome(evidence, broken, counts)
 }
 
 /// Checks that `ver` and `seq` increase by one and that epochs never decrease.
-fn dense(changes: &[Change]) -> Option<String> {
+fn check_contiguous(changes: &[Change]) -> Option<String> {
     let (mut ver, mut seq, mut epoch) = (0, 0, wire::Epoch(0));
     for change in changes {
-        let where_ = || format!("in {} at ver {}", change.conversation, change.ver);
+        let location = || format!("in {} at ver {}", change.conversation, change.ver);
         if change.ver != ver + 1 {
-            return Some(format!("ver {ver} is followed by {} {}", change.ver, where_()));
+            return Some(format!("ver {ver} is followed by {} {}", change.ver, location()));
         }
         if change.epoch < epoch {
             return Some(format!(
                 "epoch {} is followed by {} {}",
                 epoch.0,
                 change.epoch.0,
-                where_()
+                location()
             ));
         }
         if let Event::Message(message) = &change.event {
             if message.seq != seq + 1 {
-                return Some(format!("seq {seq} is followed by {} {}", message.seq, where_()));
+                return Some(format!("seq {seq} is followed by {} {}", message.seq, location()));
             }
             seq = message.seq;
         }
@@ -251,8 +257,7 @@ fn check_permissions(evidence: &Evidence<'_>) -> Vec<String> {
         if !evidence.invitations.any(&user, conversation, 0..=at_ms)
             || !joins_after(log, &user, ver)
         {
-            violations
-                .push(format!("{user} was shown ver {ver} of {conversation} and was no member"));
+            violations.push(format!("{user} received ver {ver} of {conversation} as a non-member"));
         }
     }
     violations
@@ -293,7 +298,7 @@ fn check_residency(evidence: &Evidence<'_>) -> Vec<String> {
         let needle = marker(world, &tenant.id);
         for region in world.regions.iter().filter(|region| !zone.regions.contains(&region.id)) {
             if evidence.cluster.store.holds(region.id, needle.as_bytes()) {
-                outside.push(format!("bytes of zone {} rest in {}", zone.name, region.name));
+                outside.push(format!("data of zone {} is stored in {}", zone.name, region.name));
             }
         }
     }

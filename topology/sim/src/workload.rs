@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use client::{Endpoints, TokenError, Tokens};
+use client::{Endpoints, Http, TokenError, Tokens};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use topology::{ServeDecision, World};
@@ -126,13 +126,17 @@ impl Workload {
             .collect()
     }
 
-    /// Returns [`Self::edges`] as SDK endpoints, rotated left by the current value of `turn`.
+    /// Returns [`Self::edges`] as SDK endpoints, rotated left by the current value of `rotation`.
     #[must_use]
-    pub fn turning_edges(&self, tenant: &TenantId, turn: &Arc<AtomicUsize>) -> Arc<dyn Endpoints> {
-        let (workload, tenant, turn) = (self.clone(), tenant.clone(), Arc::clone(turn));
+    pub fn rotated_edges(
+        &self,
+        tenant: &TenantId,
+        rotation: &Arc<AtomicUsize>,
+    ) -> Arc<dyn Endpoints> {
+        let (workload, tenant, rotation) = (self.clone(), tenant.clone(), Arc::clone(rotation));
         Arc::new(move || {
             let mut edges = workload.edges(&tenant);
-            let by = turn.load(Ordering::Relaxed) % edges.len().max(1);
+            let by = rotation.load(Ordering::Relaxed) % edges.len().max(1);
             edges.rotate_left(by);
             std::future::ready(edges)
         })
@@ -161,13 +165,19 @@ impl Workload {
         &self,
         tenant: &TenantId,
         user: &UserId,
-        turn: &Arc<AtomicUsize>,
+        rotation: &Arc<AtomicUsize>,
         seed: u64,
     ) -> client::Options {
         let tokens = self.tokens(tenant, user, &device());
         let options =
-            client::Options::new(Arc::new(SimNet), self.turning_edges(tenant, turn), tokens);
+            client::Options::new(Arc::new(SimNet), self.rotated_edges(tenant, rotation), tokens);
         client::Options { seed: Some(seed), ..options }
+    }
+
+    /// Returns an HTTP client for this user that tries the nearest edge first.
+    #[must_use]
+    pub fn http(&self, tenant: &TenantId, user: &UserId, seed: u64) -> Http {
+        Http::new(&self.options(tenant, user, &Arc::default(), seed))
     }
 
     /// Waits until the run reaches `wanted` or a later phase.
@@ -180,14 +190,14 @@ impl Workload {
 /// Returns the device ID that all simulated users have.
 #[must_use]
 pub fn device() -> DeviceId {
-    DeviceId::new("phone-1").expect("a short plain name")
+    DeviceId::new("phone-1").expect("the ID is short and ASCII")
 }
 
 /// Returns the user ID for `name`. Names are built from region and tenant names, so they fit the
 /// length limit.
 #[must_use]
 pub fn user(name: &str) -> UserId {
-    UserId::new(name).expect("a short name")
+    UserId::new(name).expect("the name is within the length limit")
 }
 
 /// Returns the marker that appears in every message of the tenant's zone and nowhere else.

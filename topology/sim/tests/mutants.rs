@@ -20,19 +20,19 @@ use topology::world::Fence;
 #[test]
 #[ignore = "soak: mutants"]
 fn every_mutant_is_detected() {
-    let mut unnoticed = Vec::new();
+    let mut undetected = Vec::new();
     for &mutant in Mutant::value_variants() {
         Mutant::arm(Some(mutant)).unwrap();
         match caught(mutant) {
             Some(output) => println!("{mutant}: {output}"),
-            None => unnoticed.push(mutant.to_string()),
+            None => undetected.push(mutant.to_string()),
         }
     }
     Mutant::arm(None).unwrap();
     assert!(
-        unnoticed.is_empty(),
+        undetected.is_empty(),
         "not detected by any seed from 1 to {SEEDS_MAX}: {}",
-        unnoticed.join(", ")
+        undetected.join(", ")
     );
 }
 
@@ -101,6 +101,6 @@ fn caught(mutant: Mutant) -> Option<String> {
     seeds.find_map(|seed| {
         let (scenario, options) = scenario_of(seed);
         let broken = run(&scenario, &options).ok()?.broken.into_iter().next()?;
-        Some(format!("seed {seed} finds {}: {}", broken.invariant, broken.what))
+        Some(format!("seed {seed} violates {}: {}", broken.invariant, broken.what))
     })
 }

@@ -21,7 +21,7 @@ use hearth_sim::{draw, report};
 use topology::world::Fence;
 
 /// Regression seeds, each with the bug that it found. These were drawn before scenes existed.
-const KEPT_PLAIN: &[(u64, &str)] = &[
+const REGRESSIONS_PLAIN: &[(u64, &str)] = &[
     (
         1_285,
         "a core that restarted after its wall clock was set back was never considered alive \
@@ -36,7 +36,7 @@ const KEPT_PLAIN: &[(u64, &str)] = &[
     (46, "an edge that restarts after a power loss must wait for its port"),
 ];
 /// Regression seeds with scenes, drawn before timed leases existed.
-const KEPT: &[(u64, &str)] = &[
+const REGRESSIONS_SCENES: &[(u64, &str)] = &[
     (1_003_723, "two cores that started draining simultaneously never exchanged gossip again"),
     (1_001_563, "a client's follow position must apply before the first message arrives"),
     (1_003_870, "the same bug at another edge"),
@@ -45,13 +45,13 @@ const KEPT: &[(u64, &str)] = &[
     (1_000_531, "a message that also appears in a voided frame is not at risk"),
 ];
 /// Regression seeds with timed leases, drawn before failovers existed.
-const KEPT_TIMED: &[(u64, &str)] = &[
+const REGRESSIONS_TIMED_LEASES: &[(u64, &str)] = &[
     (5_000_025, "a claimant waited forever for an owner that had already released the shard"),
     (5_000_256, "the same bug under load"),
 ];
 
 /// Regression seeds with failovers, drawn before single-region conversations could move.
-const KEPT_FAILED_OVER: &[(u64, &str)] = &[
+const REGRESSIONS_FAILOVERS: &[(u64, &str)] = &[
     (
         7_000_262,
         "a core that restarted during a claim kept the timed lease that its successor was \
@@ -66,7 +66,7 @@ const KEPT_FAILED_OVER: &[(u64, &str)] = &[
     ),
 ];
 /// Regression seeds with all of the above.
-const KEPT_MOVED: &[(u64, &str)] = &[
+const REGRESSIONS_MOVES: &[(u64, &str)] = &[
     (
         9_102_248,
         "a core had no route to a shard of its own region that another region served after \
@@ -107,7 +107,7 @@ fn run_of(scenario: &Scenario, seed: u64) -> Outcome {
     run(scenario, &RunOptions { seed, ..RunOptions::default() }).unwrap()
 }
 
-fn holds(outcome: &Outcome) {
+fn assert_passed(outcome: &Outcome) {
     let Some(first) = outcome.broken.first() else { return };
     panic!(
         "seed {}: {} at {} ms: {}\nto replay: hearth sim replay {}",
@@ -144,36 +144,36 @@ fn a_seed_reproduces_the_same_run_in_concurrent_threads() {
 
 #[test]
 fn regression_seeds_pass() {
-    for (seed, found) in KEPT_PLAIN {
+    for (seed, found) in REGRESSIONS_PLAIN {
         println!("seed {seed}: {found}");
-        holds(&run_of(&draw::plain(*seed), *seed));
+        assert_passed(&run_of(&draw::plain(*seed), *seed));
     }
-    for (seed, found) in KEPT {
+    for (seed, found) in REGRESSIONS_SCENES {
         println!("seed {seed}: {found}");
         let drawn =
             without_failovers(without_region_moves(without_later_variations(draw::of_seed(*seed))));
         let world = Arc::new(with_fence(&drawn.world, Fence::Read));
-        holds(&run_of(&Scenario { world, ..drawn }, *seed));
+        assert_passed(&run_of(&Scenario { world, ..drawn }, *seed));
     }
-    for (seed, found) in KEPT_TIMED {
+    for (seed, found) in REGRESSIONS_TIMED_LEASES {
         println!("seed {seed}: {found}");
-        holds(&run_of(
+        assert_passed(&run_of(
             &without_failovers(without_region_moves(without_later_variations(draw::of_seed(
                 *seed,
             )))),
             *seed,
         ));
     }
-    for (seed, found) in KEPT_FAILED_OVER {
+    for (seed, found) in REGRESSIONS_FAILOVERS {
         println!("seed {seed}: {found}");
-        holds(&run_of(
+        assert_passed(&run_of(
             &without_region_moves(without_later_variations(draw::of_seed(*seed))),
             *seed,
         ));
     }
-    for (seed, found) in KEPT_MOVED {
+    for (seed, found) in REGRESSIONS_MOVES {
         println!("seed {seed}: {found}");
-        holds(&run_of(&without_later_variations(draw::of_seed(*seed)), *seed));
+        assert_passed(&run_of(&without_later_variations(draw::of_seed(*seed)), *seed));
     }
 }
 
@@ -188,9 +188,7 @@ fn without_later_variations(mut scenario: Scenario) -> Scenario {
     scenario.world = Arc::new(with_edges(&with_log_kept(&scenario.world, LOG_KEPT), 1));
     scenario.load.amendments_per_s = 0.0;
     scenario.load.channel_share = 0.0;
-    let is_membership_fault =
-        |fault: &Fault| matches!(fault, Fault::ShutOut { .. } | Fault::Liar { .. });
-    scenario.faults.retain(|planned| !is_membership_fault(&planned.fault));
+    scenario.faults.retain(|planned| !planned.fault.is_membership_fault());
     scenario
 }
 
@@ -209,9 +207,9 @@ fn every_built_in_scenario_passes_and_produces_a_report() {
             "{name}: {} virtual ms, {} CPU ms, {} acknowledged",
             outcome.virtual_ms, outcome.cpu_ms, outcome.counts.acked
         );
-        holds(&outcome);
+        assert_passed(&outcome);
         assert!(outcome.counts.acked > 50, "{name}: too few messages were acknowledged");
-        let page = report::html(&outcome);
+        let page = report::html(&outcome, Some(name));
         assert!(
             page.contains(name) && page.contains(&outcome.hash),
             "{name}: the report has the scenario's name and hash"
@@ -225,7 +223,7 @@ fn a_failover_loses_no_message_permanently() {
     for seed in FAILED_OVER {
         scenario.load.channel_share = (seed % 2) as f64;
         let outcome = run_of(&scenario, seed);
-        holds(&outcome);
+        assert_passed(&outcome);
         let missing = outcome.counts.recovered;
         println!("seed {seed}: {missing} messages were missing until the region returned");
         assert!(missing > 0, "seed {seed}: no message needed recovery");
@@ -239,24 +237,24 @@ fn presence_converges_when_edges_fail_and_users_switch_edges() {
         let scenario = Scenario::parse(file, &world).unwrap();
         for seed in 1..=3 {
             println!("{}, seed {seed}", scenario.name);
-            holds(&run_of(&scenario, seed));
+            assert_passed(&run_of(&scenario, seed));
         }
     }
 }
 
 #[test]
 fn a_fixed_range_of_random_scenarios_passes() {
-    explored_hold(EXPLORED, None, draw::of_seed);
+    assert_seeds_pass(EXPLORED, None, draw::of_seed);
 }
 
 #[test]
 fn random_scenarios_pass_with_two_edges_sharing_a_feed_relay() {
     let two_edges = |seed| draw::draw(&Arc::new(with_edges(&draw::world_of(seed), 2)), seed);
-    TWO_HUBS.iter().for_each(|seed| holds(&run_of(&two_edges(*seed), *seed)));
+    TWO_HUBS.iter().for_each(|seed| assert_passed(&run_of(&two_edges(*seed), *seed)));
     for seed in [OVERTAKEN, RECOUNTED, REBUILT_TAIL, STALE_OWNER] {
-        holds(&run_of(&draw::of_seed(seed), seed));
+        assert_passed(&run_of(&draw::of_seed(seed), seed));
     }
-    explored_hold(RELAYED, None, two_edges);
+    assert_seeds_pass(RELAYED, None, two_edges);
 }
 
 #[test]
@@ -267,10 +265,14 @@ fn invariants_hold_for_fresh_seeds() {
     let clock = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     let first =
         std::env::var("HEARTH_SEED").map_or(clock.as_secs() * 1_000, |seed| seed.parse().unwrap());
-    explored_hold(first..=u64::MAX, Some(explore::in_minutes(minutes)), draw::of_seed);
+    assert_seeds_pass(first..=u64::MAX, Some(explore::in_minutes(minutes)), draw::of_seed);
 }
 
-fn explored_hold(seeds: RangeInclusive<u64>, deadline: Option<Instant>, draw: fn(u64) -> Scenario) {
+fn assert_seeds_pass(
+    seeds: RangeInclusive<u64>,
+    deadline: Option<Instant>,
+    draw: fn(u64) -> Scenario,
+) {
     println!("HEARTH_SEED={}", seeds.start());
     let scenario_of = move |seed| (draw(seed), RunOptions { seed, ..RunOptions::default() });
     let mut failed = Vec::new();

@@ -11,7 +11,7 @@ use super::{BEGIN_MS, FAULT_MIN_MS, ScenarioRng};
 use crate::fault::{CutDirection, CutTraffic, Fault, Planned};
 
 /// Duration of an owner's outage, from just below the failure detection time to far above it.
-const GONE_MS: RangeInclusive<u64> = 900..=5_000;
+const OUTAGE_MS: RangeInclusive<u64> = 900..=5_000;
 
 #[derive(Clone, Copy)]
 enum Scene {
@@ -21,75 +21,76 @@ enum Scene {
     /// crashes soon after.
     TornTail,
     /// An owner crashes while its possible successors are partitioned from each other.
-    Rivals,
+    CompetingSuccessors,
     /// A region is partitioned from the others but keeps running and can reach the store.
     Isolated,
 }
 
-const SCENES: [Scene; 4] = [Scene::Zombie, Scene::TornTail, Scene::Rivals, Scene::Isolated];
+const SCENES: [Scene; 4] =
+    [Scene::Zombie, Scene::TornTail, Scene::CompetingSuccessors, Scene::Isolated];
 
 impl ScenarioRng<'_> {
-    /// Draws the faults of one scene, all of which end by `calm_ms`.
-    pub(super) fn scene(&mut self, calm_ms: u64) -> Vec<Planned> {
+    /// Draws the faults of one scene, all of which end by `quiet_start_ms`.
+    pub(super) fn scene(&mut self, quiet_start_ms: u64) -> Vec<Planned> {
         let scene = SCENES[self.index(SCENES.len())];
-        let at_ms = self.inner.random_range(BEGIN_MS + 500..=calm_ms - 4_000);
-        let mut staged = SceneBuilder { calm_ms, faults: Vec::new() };
+        let at_ms = self.inner.random_range(BEGIN_MS + 500..=quiet_start_ms - 4_000);
+        let mut builder = SceneBuilder { quiet_start_ms, faults: Vec::new() };
         match scene {
-            Scene::Zombie => self.zombie(at_ms, &mut staged),
-            Scene::TornTail => self.torn_tail(at_ms, &mut staged),
-            Scene::Rivals => self.rivals(at_ms, &mut staged),
-            Scene::Isolated => self.isolated(at_ms, &mut staged),
+            Scene::Zombie => self.zombie(at_ms, &mut builder),
+            Scene::TornTail => self.torn_tail(at_ms, &mut builder),
+            Scene::CompetingSuccessors => self.competing_successors(at_ms, &mut builder),
+            Scene::Isolated => self.isolated(at_ms, &mut builder),
         }
-        staged.faults
+        builder.faults
     }
 
-    fn zombie(&mut self, at_ms: u64, staged: &mut SceneBuilder) {
+    fn zombie(&mut self, at_ms: u64, builder: &mut SceneBuilder) {
         let late = Fault::LateWrites {
             region: self.region(),
             share: self.hundredths(20..=80),
             by_ms: self.inner.random_range(500..=4_000),
         };
-        staged.add(at_ms.saturating_sub(400), 1_500, late);
+        builder.add(at_ms.saturating_sub(400), 1_500, late);
         let owner = self.core();
-        let gone_ms = self.inner.random_range(GONE_MS);
-        staged.add(at_ms, gone_ms, Fault::Pause { node: owner.clone() });
+        let outage_ms = self.inner.random_range(OUTAGE_MS);
+        builder.add(at_ms, outage_ms, Fault::Pause { node: owner.clone() });
         if self.inner.random_bool(0.4) {
-            let again_ms = self.inner.random_range(GONE_MS);
-            staged.add(
-                at_ms + gone_ms + self.inner.random_range(100..=1_500),
+            let again_ms = self.inner.random_range(OUTAGE_MS);
+            builder.add(
+                at_ms + outage_ms + self.inner.random_range(100..=1_500),
                 again_ms,
                 Fault::Pause { node: owner },
             );
         }
     }
 
-    fn torn_tail(&mut self, at_ms: u64, staged: &mut SceneBuilder) {
+    fn torn_tail(&mut self, at_ms: u64, builder: &mut SceneBuilder) {
         for region in self.two_regions() {
             let share = self.hundredths(30..=70);
-            staged.add(
+            builder.add(
                 at_ms.saturating_sub(300),
                 self.inner.random_range(600..=2_500),
                 Fault::Diverge { region, share },
             );
         }
         let first = self.core();
-        let gone_ms = self.inner.random_range(GONE_MS);
-        let gone = match self.index(3) {
+        let outage_ms = self.inner.random_range(OUTAGE_MS);
+        let outage = match self.index(3) {
             0 => Fault::Kill { node: first },
             1 => Fault::PowerLoss { node: first },
             _ => Fault::Pause { node: first },
         };
-        staged.add(at_ms, gone_ms, gone);
+        builder.add(at_ms, outage_ms, outage);
         let second = Fault::Kill { node: self.core() };
         let soon_ms = self.inner.random_range(1_500..=4_000);
-        staged.add(at_ms + soon_ms, self.inner.random_range(GONE_MS), second);
+        builder.add(at_ms + soon_ms, self.inner.random_range(OUTAGE_MS), second);
     }
 
-    fn rivals(&mut self, at_ms: u64, staged: &mut SceneBuilder) {
+    fn competing_successors(&mut self, at_ms: u64, builder: &mut SceneBuilder) {
         let lost = self.region();
-        let gone_ms = self.inner.random_range(1_500..=6_000);
+        let outage_ms = self.inner.random_range(1_500..=6_000);
         for node in cores(self.world.region(lost)) {
-            staged.add(at_ms, gone_ms, Fault::Pause { node });
+            builder.add(at_ms, outage_ms, Fault::Pause { node });
         }
         let others: Vec<RegionId> =
             self.world.regions.iter().map(|region| region.id).filter(|id| *id != lost).collect();
@@ -97,12 +98,12 @@ impl ScenarioRng<'_> {
             for b in &others[n + 1..] {
                 let cut =
                     Fault::Cut { a: *a, b: *b, ways: CutDirection::Both, what: CutTraffic::Mesh };
-                staged.add(at_ms.saturating_sub(300), gone_ms + 1_000, cut);
+                builder.add(at_ms.saturating_sub(300), outage_ms + 1_000, cut);
             }
         }
         for region in self.two_regions() {
             let (share, by_ms) = (self.hundredths(20..=60), self.inner.random_range(500..=3_000));
-            staged.add(
+            builder.add(
                 at_ms.saturating_sub(500),
                 1_000,
                 Fault::LateWrites { region, share, by_ms },
@@ -110,21 +111,21 @@ impl ScenarioRng<'_> {
         }
     }
 
-    fn isolated(&mut self, at_ms: u64, staged: &mut SceneBuilder) {
-        let alone = self.region();
+    fn isolated(&mut self, at_ms: u64, builder: &mut SceneBuilder) {
+        let isolated_region = self.region();
         let for_ms = self.inner.random_range(2_500..=8_000);
-        for region in self.world.regions.iter().filter(|region| region.id != alone) {
+        for region in self.world.regions.iter().filter(|region| region.id != isolated_region) {
             let cut = Fault::Cut {
-                a: alone,
+                a: isolated_region,
                 b: region.id,
                 ways: CutDirection::Both,
                 what: CutTraffic::Mesh,
             };
-            staged.add(at_ms, for_ms, cut);
+            builder.add(at_ms, for_ms, cut);
         }
         if self.inner.random_bool(0.5) {
             let (region, sync_ms) = (self.region(), self.inner.random_range(50..=400));
-            staged.add(at_ms, for_ms, Fault::SlowDisk { region, sync_ms });
+            builder.add(at_ms, for_ms, Fault::SlowDisk { region, sync_ms });
         }
     }
 
@@ -145,14 +146,14 @@ fn cores(region: Option<&Region>) -> Vec<NodeId> {
 }
 
 struct SceneBuilder {
-    calm_ms: u64,
+    quiet_start_ms: u64,
     faults: Vec<Planned>,
 }
 
 impl SceneBuilder {
     /// Adds a fault, truncated at the start of the quiet period. Skips it if too little remains.
     fn add(&mut self, at_ms: u64, for_ms: u64, fault: Fault) {
-        let for_ms = for_ms.min(self.calm_ms.saturating_sub(at_ms));
+        let for_ms = for_ms.min(self.quiet_start_ms.saturating_sub(at_ms));
         if for_ms >= FAULT_MIN_MS {
             self.faults.push(Planned { at_ms, for_ms: Some(for_ms), fault });
         }

@@ -62,7 +62,7 @@ fn every_kind_of_fault_is_drawn() {
 fn every_drawn_scenario_is_within_bounds() {
     for seed in 0..SEEDS {
         let scenario = of_seed(seed);
-        assert_eq!(scenario.name, format!("drawn-{seed}"));
+        assert_eq!(scenario.name, format!("random-{seed}"));
         assert!(LOAD_MS.contains(&scenario.load_ms), "seed {seed}");
         assert!(FAULTS.contains(&plain(seed).faults.len()), "seed {seed}");
         assert!(!scenario.faults.is_empty() && scenario.faults.len() < 12, "seed {seed}");
@@ -85,8 +85,8 @@ fn two_seeds_in_five_get_a_scene_and_the_others_are_unchanged() {
         let faults = of_seed(seed).faults.into_iter();
         faults.filter(|planned| !is_drawn_apart(&planned.fault)).collect::<Vec<_>>()
     };
-    let staged = (0..SEEDS).filter(|seed| scene(*seed) != plain(*seed).faults).count();
-    assert!((150..250).contains(&staged), "{staged} of {SEEDS}");
+    let with_scene = (0..SEEDS).filter(|seed| scene(*seed) != plain(*seed).faults).count();
+    assert!((150..250).contains(&with_scene), "{with_scene} of {SEEDS}");
     for seed in 0..SEEDS {
         let drawn = of_seed(seed).load;
         let apart = Load { moves_per_s: 0.0, region_moves_per_s: 0.0, ..drawn };
@@ -118,8 +118,9 @@ fn one_seed_in_four_moves_single_region_conversations() {
 
 #[test]
 fn one_seed_in_five_fails_over_a_region() {
-    let is_over = |planned: &Planned| matches!(planned.fault, Fault::FailOver { .. });
-    let failed_over = (0..SEEDS).filter(|seed| of_seed(*seed).faults.iter().any(is_over)).count();
+    let is_failover = |planned: &Planned| matches!(planned.fault, Fault::FailOver { .. });
+    let failed_over =
+        (0..SEEDS).filter(|seed| of_seed(*seed).faults.iter().any(is_failover)).count();
     assert!((70..130).contains(&failed_over), "{failed_over} of {SEEDS}");
 }
 
@@ -140,7 +141,7 @@ fn two_regions_of_a_zone_are_rarely_lost_together() {
         let faults = &scenario.faults;
         together += usize::from(
             (0..faults.len())
-                .any(|n| faults[..n].iter().any(|a| rng.loses_too_much(a, &faults[n]))),
+                .any(|n| faults[..n].iter().any(|a| rng.loses_quorum(a, &faults[n]))),
         );
     }
     assert!(together < 15, "{together} of {SEEDS}");

@@ -16,14 +16,18 @@ pub(super) struct Presences {
 
 impl Ledger {
     /// Records the presence that a user has set, which applies at every edge.
-    pub fn is_present(&self, user: &str, state: PresenceState, now_ms: u64) {
+    pub fn record_presence(&self, user: &str, state: PresenceState, now_ms: u64) {
         let mut inner = self.lock();
-        inner.note(now_ms, user, &format!("is {state:?}"));
+        inner.hash_event(now_ms, user, &format!("is {state:?}"));
         inner.presences.users.insert(user.to_owned(), state);
     }
 
     /// Records that a watcher subscribed to the presence of `users` in a new session.
-    pub fn watches_presence<'a>(&self, watcher: &str, users: impl IntoIterator<Item = &'a str>) {
+    pub fn record_presence_subscription<'a>(
+        &self,
+        watcher: &str,
+        users: impl IntoIterator<Item = &'a str>,
+    ) {
         let mut inner = self.lock();
         for user in users {
             inner.presences.seen.insert((watcher.to_owned(), user.to_owned()), None);
@@ -31,9 +35,15 @@ impl Ledger {
     }
 
     /// Records a presence update that a watcher received.
-    pub fn sees(&self, watcher: &str, user: &str, state: PresenceState, now_ms: u64) {
+    pub fn record_presence_update(
+        &self,
+        watcher: &str,
+        user: &str,
+        state: PresenceState,
+        now_ms: u64,
+    ) {
         let mut inner = self.lock();
-        inner.note(now_ms, watcher, &format!("sees {user} {state:?}"));
+        inner.hash_event(now_ms, watcher, &format!("sees {user} {state:?}"));
         inner.presences.seen.insert((watcher.to_owned(), user.to_owned()), Some(state));
     }
 
@@ -43,10 +53,11 @@ impl Ledger {
         let inner = self.lock();
         let presence_mismatches =
             inner.presences.seen.iter().filter_map(|((watcher, user), seen)| {
-                let is = inner.presences.users.get(user).copied();
-                let is = is.unwrap_or(PresenceState::Offline);
-                let sees = seen.map_or("nothing".to_owned(), |seen| format!("{seen:?}"));
-                (*seen != Some(is)).then(|| format!("{watcher} sees of {user} {sees}, not {is:?}"))
+                let expected = inner.presences.users.get(user).copied();
+                let expected = expected.unwrap_or(PresenceState::Offline);
+                let received = seen.map_or("no presence".to_owned(), |seen| format!("{seen:?}"));
+                (*seen != Some(expected))
+                    .then(|| format!("{watcher} has {received} for {user}, expected {expected:?}"))
             });
         presence_mismatches.take(5).collect()
     }

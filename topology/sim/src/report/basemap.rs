@@ -52,19 +52,19 @@ fn land() -> String {
 }
 
 fn graticule() -> String {
-    let (mut lines, mut words) = (String::new(), String::new());
+    let (mut lines, mut labels) = (String::new(), String::new());
     for lon in (-150..=150).step_by(30) {
         let x = x(f64::from(lon));
         lines.push_str(&format!("M{} 0V{}", coord(x), coord(HEIGHT)));
-        words.push_str(&degrees(x + 4.0, HEIGHT - 6.0, lon, ('E', 'W')));
+        labels.push_str(&degrees(x + 4.0, HEIGHT - 6.0, lon, ('E', 'W')));
     }
     for lat in [60, 30, 0, -30] {
         let y = y(f64::from(lat));
         lines.push_str(&format!("M0 {}H{}", coord(y), coord(WIDTH)));
-        words.push_str(&degrees(5.0, y - 4.0, lat, ('N', 'S')));
+        labels.push_str(&degrees(5.0, y - 4.0, lat, ('N', 'S')));
     }
     format!(
-        "<path class=\"grid\" d=\"{lines}\"/><g class=\"degrees\" aria-hidden=\"true\">{words}</g>"
+        "<path class=\"grid\" d=\"{lines}\"/><g class=\"degrees\" aria-hidden=\"true\">{labels}</g>"
     )
 }
 

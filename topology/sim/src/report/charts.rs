@@ -129,15 +129,15 @@ fn breach(outcome: &Outcome, axis: &TimeAxis, bottom: f64) -> String {
         return String::new();
     };
     let x = axis.x(first.at_ms);
-    let words = format!("broken: {}", shortened(&first.invariant, 40));
-    let fits = x + 6.0 + labels::width(&words, 12.0) <= WIDTH;
+    let text = format!("violation: {}", shortened(&first.invariant, 40));
+    let fits = x + 6.0 + labels::width(&text, 12.0) <= WIDTH;
     let (text_x, anchor) = if fits { (x + 6.0, "start") } else { (x - 6.0, "end") };
     format!(
         "<g class=\"breach\"><path d=\"M{} 2V{}\"/><text x=\"{}\" y=\"12\" text-anchor=\"{anchor}\">{}</text></g>",
         coord(x),
         coord(bottom),
         coord(text_x),
-        Escaped(&words)
+        Escaped(&text)
     )
 }
 
@@ -154,13 +154,13 @@ fn steps(points: &[Point], axis: &TimeAxis, top: f64, bottom: f64) -> String {
             coord(top),
             coord(right - left),
             coord(bottom - top),
-            in_words(point)
+            summarize(point)
         )
     };
     points.iter().map(step).collect()
 }
 
-fn in_words(point: &Point) -> String {
+fn summarize(point: &Point) -> String {
     let waits = if point.acked > 0.0 {
         format!("median latency {}, maximum {}", span_f64(point.p50_ms), span_f64(point.max_ms))
     } else {
@@ -231,10 +231,10 @@ fn value_grid(
     let mut out =
         format!("<text class=\"head\" x=\"0\" y=\"{}\">{heading}</text>", coord(top - 14.0));
     let mut x = LEFT + 110.0;
-    for (class, words) in key {
+    for (class, text) in key {
         let (y, line) = (coord(top - 14.0), coord(top - 18.0));
         out.push_str(&format!(
-            "<path class=\"line {class}\" d=\"M{} {line}h22\"/><text class=\"tick\" x=\"{}\" y=\"{y}\">{words}</text>",
+            "<path class=\"line {class}\" d=\"M{} {line}h22\"/><text class=\"tick\" x=\"{}\" y=\"{y}\">{text}</text>",
             coord(x),
             coord(x + 28.0)
         ));

@@ -16,7 +16,7 @@ const COLUMNS: [(&str, bool); 9] = [
     ("Measured RTO", true),
 ];
 
-const INCIDENTS_IN_WORDS_MAX: usize = 3;
+const SUMMARIES_MAX: usize = 3;
 
 /// Definitions of the terms, in column order.
 const TERMS: [(&str, &str); 7] = [
@@ -70,18 +70,18 @@ pub(super) fn section(outcome: &Outcome) -> String {
     let bodies: String = outcome.incidents.iter().map(body).collect();
     let terms: String = TERMS
         .iter()
-        .map(|(term, words)| format!("<div><dt>{term}</dt><dd>{words}</dd></div>"))
+        .map(|(term, text)| format!("<div><dt>{term}</dt><dd>{text}</dd></div>"))
         .collect();
     format!(
         "{}<div class=\"wide\"><table class=\"incidents\"><thead><tr>{heads}</tr></thead>{bodies}</table></div>\
          <dl class=\"terms\">{terms}</dl>",
-        in_words(outcome)
+        summarize(outcome)
     )
 }
 
 /// Renders a summary paragraph for each incident, unless there are too many.
-fn in_words(outcome: &Outcome) -> String {
-    if outcome.incidents.len() > INCIDENTS_IN_WORDS_MAX {
+fn summarize(outcome: &Outcome) -> String {
+    if outcome.incidents.len() > SUMMARIES_MAX {
         return String::new();
     }
     outcome
@@ -93,26 +93,29 @@ fn in_words(outcome: &Outcome) -> String {
 
 fn summary(incident: &Incident) -> String {
     let Incident { region, kind, from_ms, .. } = incident;
-    let back = match incident.to_ms {
+    let ending = match incident.to_ms {
         Some(to_ms) => format!("returned {} later", exact(to_ms.saturating_sub(*from_ms))),
         None => "did not return".to_owned(),
     };
-    let known = match incident.detection_ms {
+    let detection = match incident.detection_ms {
         Some(ms) => format!("All other regions detected this within {}", exact(ms)),
         None => "Some cores in other regions never detected this".to_owned(),
     };
-    let served = match incident.takeover_ms {
+    let takeover = match incident.takeover_ms {
         Some(ms) => {
             format!("its multi-region shards were all taken over {} after that", exact(ms))
         }
         None => "some of its multi-region shards were never taken over".to_owned(),
     };
     let classes: String = incident.classes.iter().map(class_summary).collect();
-    format!("{region} was {kind} at {} and {back}. {known}; {served}.{classes}", moment(*from_ms))
+    format!(
+        "{region} was {kind} at {} and {ending}. {detection}; {takeover}.{classes}",
+        moment(*from_ms)
+    )
 }
 
 fn class_summary(class: &ClassIncident) -> String {
-    let again = match class.rto_ms {
+    let recovery = match class.rto_ms {
         Some(ms) => format!("new messages were acknowledged again after {}", exact(ms)),
         None => "no message sent after the outage began was acknowledged".to_owned(),
     };
@@ -124,7 +127,7 @@ fn class_summary(class: &ClassIncident) -> String {
             exact(class.rpo_ms)
         ),
     };
-    format!(" Durability {}: {again}; {risk}.", class.durability)
+    format!(" Durability {}: {recovery}; {risk}.", class.durability)
 }
 
 /// Renders one row per durability class. Cells that apply to the whole incident span these rows.

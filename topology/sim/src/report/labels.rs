@@ -24,13 +24,13 @@ impl Area {
 
 /// Estimates the width of sans-serif text. No font metrics are available, so this assumes 0.58 em
 /// per character, slightly more than the average.
-pub(super) fn width(words: &str, size: f64) -> f64 {
-    words.chars().count() as f64 * size * 0.58
+pub(super) fn width(text: &str, size: f64) -> f64 {
+    text.chars().count() as f64 * size * 0.58
 }
 
 /// Estimates the width of bold text.
-pub(super) fn width_bold(words: &str, size: f64) -> f64 {
-    width(words, size) * 1.18
+pub(super) fn width_bold(text: &str, size: f64) -> f64 {
+    width(text, size) * 1.18
 }
 
 /// The occupied parts of a drawing.

@@ -92,9 +92,9 @@ pub(super) fn link_name(a: &str, b: &str) -> String {
     format!("{a} ↔ {b}")
 }
 
-fn heading(out: &mut String, words: &str, top: f64) -> f64 {
+fn heading(out: &mut String, text: &str, top: f64) -> f64 {
     out.push_str(&format!(
-        "<text class=\"head\" x=\"0\" y=\"{}\">{words}</text>",
+        "<text class=\"head\" x=\"0\" y=\"{}\">{text}</text>",
         coord(top + 12.0)
     ));
     top + 22.0

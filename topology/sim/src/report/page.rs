@@ -11,7 +11,7 @@ const SCRIPT: &str = include_str!("script.js");
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; base-uri 'none'; form-action 'none'";
 
 /// Renders the complete HTML document.
-pub(super) fn html(outcome: &Outcome) -> String {
+pub(super) fn html(outcome: &Outcome, replay_command: &str) -> String {
     let parts = [
         part("incidents", "Impact of region outages", &incidents::section(outcome)),
         part("time", "Faults and load over time", &charts::section(outcome)),
@@ -26,9 +26,9 @@ pub(super) fn html(outcome: &Outcome) -> String {
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\
          <meta name=\"color-scheme\" content=\"light dark\"><title>{} · {} · Hearth</title>\n<style>\n{STYLE}</style></head>\n\
          <body><main>\n{}\n{}</main>\n{}\n<script>\n{SCRIPT}</script></body>\n</html>\n",
-        verdict::word(outcome),
+        verdict::status(outcome),
         Escaped(&outcome.scenario),
-        verdict::section(outcome),
+        verdict::section(outcome, replay_command),
         parts.concat(),
         footer()
     )

@@ -1,5 +1,5 @@
+use super::json;
 use super::text::coord;
-use super::{html, json};
 use crate::outcome::{
     ClassIncident, Counts, Entry, FaultSpan, Incident, Latency, LinkInfo, Outcome, RegionClients,
     RegionInfo, Second, Violation,
@@ -7,6 +7,11 @@ use crate::outcome::{
 
 /// Text that tries to inject markup.
 const HOSTILE: &str = "</title></script><script>alert(1)</script><img src=x onerror='a()'>\" onload=\"a() & \u{202e}\0";
+
+/// Renders the report of a built-in scenario.
+fn html(outcome: &Outcome) -> String {
+    super::html(outcome, Some(outcome.scenario.as_str()))
+}
 
 fn region(name: &str, lat: f64, lon: f64) -> RegionInfo {
     RegionInfo { name: name.into(), lat, lon, zones: vec!["global".into()], cores: 3, edges: 2 }
@@ -54,7 +59,7 @@ fn second(at_s: u64) -> Second {
     Second { at_ms: at_s * 1_000, sent: 12, acked, p50_ms, max_ms, waiting: 5 }
 }
 
-fn rehearsed() -> Outcome {
+fn region_loss() -> Outcome {
     let fault = |what: &str, regions: &[&str], is_link| FaultSpan {
         what: what.into(),
         regions: regions.iter().map(|name| (*name).into()).collect(),
@@ -85,9 +90,9 @@ fn rehearsed() -> Outcome {
         ],
         links: vec![link("eu-west", "us-east", 34.0), link("us-east", "ap-south", 94.5)],
         faults: vec![
-            fault("region eu-west is lost", &["eu-west"], false),
-            fault("us-east - ap-south is cut", &["us-east", "ap-south"], true),
-            fault("all nodes are restarted", &[], false),
+            fault("loss of region eu-west", &["eu-west"], false),
+            fault("partition between us-east and ap-south", &["us-east", "ap-south"], true),
+            fault("rolling restart of all nodes", &[], false),
         ],
         incidents: vec![incident()],
         clients: vec![RegionClients {
@@ -112,27 +117,27 @@ fn broken() -> Outcome {
     Outcome {
         held: false,
         broken: vec![found("lost", 20_250), found("gap", 30_000)],
-        ..rehearsed()
+        ..region_loss()
     }
 }
 
 /// Returns an outcome with extreme numbers and very long names.
-fn odd() -> Outcome {
-    let mut odd = broken();
-    let odd_numbers =
+fn extreme() -> Outcome {
+    let mut extreme = broken();
+    let extreme_numbers =
         [f64::NAN, f64::INFINITY, f64::NEG_INFINITY, -1.0, f64::MAX, f64::MIN_POSITIVE];
     let name = |at: usize| format!("{}-{at}", "a-region-with-a-long-name".repeat(4));
-    odd.regions = (0..12)
-        .map(|at| region(&name(at), odd_numbers[at % 6], odd_numbers[(at + 1) % 6]))
+    extreme.regions = (0..12)
+        .map(|at| region(&name(at), extreme_numbers[at % 6], extreme_numbers[(at + 1) % 6]))
         .collect();
-    odd.links =
-        (0..66).map(|at| link(&name(at % 12), &name(at % 11), odd_numbers[at % 6])).collect();
-    odd.seconds = (0..4_000).map(second).collect();
-    for (at, second) in odd.seconds.iter_mut().enumerate() {
-        (second.p50_ms, second.max_ms) = (odd_numbers[at % 6], odd_numbers[(at + 2) % 6]);
+    extreme.links =
+        (0..66).map(|at| link(&name(at % 12), &name(at % 11), extreme_numbers[at % 6])).collect();
+    extreme.seconds = (0..4_000).map(second).collect();
+    for (at, second) in extreme.seconds.iter_mut().enumerate() {
+        (second.p50_ms, second.max_ms) = (extreme_numbers[at % 6], extreme_numbers[(at + 2) % 6]);
         second.waiting = if at == 7 { u64::MAX } else { second.waiting };
     }
-    for fault in &mut odd.faults {
+    for fault in &mut extreme.faults {
         (fault.from_ms, fault.to_ms) = (u64::MAX, 0);
     }
     let never = Incident {
@@ -142,16 +147,19 @@ fn odd() -> Outcome {
         classes: Vec::new(),
         ..incident()
     };
-    odd.incidents = vec![
+    extreme.incidents = vec![
         Incident { detection_ms: Some(u64::MAX), takeover_ms: Some(u64::MAX), ..incident() },
         never,
     ];
-    odd.clients[0].latency[0] =
-        Latency { p50_ms: f64::NAN, p99_ms: f64::INFINITY, ..odd.clients[0].latency[0].clone() };
-    odd.virtual_ms = u64::MAX;
-    odd.counts.packets = u64::MAX;
-    odd.timeline = (0..30_000).map(|at| entry(at, "ann", "sends")).collect();
-    odd
+    extreme.clients[0].latency[0] = Latency {
+        p50_ms: f64::NAN,
+        p99_ms: f64::INFINITY,
+        ..extreme.clients[0].latency[0].clone()
+    };
+    extreme.virtual_ms = u64::MAX;
+    extreme.counts.packets = u64::MAX;
+    extreme.timeline = (0..30_000).map(|at| entry(at, "ann", "sends")).collect();
+    extreme
 }
 
 /// Returns an outcome in which every string is [`HOSTILE`].
@@ -190,9 +198,9 @@ fn samples() -> [(&'static str, Outcome); 5] {
     let empty = Outcome::default();
     [
         ("empty", empty),
-        ("rehearsed", rehearsed()),
+        ("region-loss", region_loss()),
         ("broken", broken()),
-        ("odd", odd()),
+        ("extreme", extreme()),
         ("hostile", hostile()),
     ]
 }
@@ -266,8 +274,8 @@ fn an_empty_outcome_renders_a_complete_page() {
     let page = html(&Outcome::default());
     assert!(page.starts_with("<!doctype html>") && page.ends_with("</html>\n"));
     for expected in [
-        "BROKEN",
-        "No invariant is named.",
+        "FAILED",
+        "No violation was recorded.",
         "No region was lost",
         "none in this run",
         "The timeline is empty",
@@ -293,7 +301,7 @@ fn a_page_loads_no_external_resources() {
 
 #[test]
 fn incident_times_are_shown_to_the_millisecond() {
-    let page = html(&rehearsed());
+    let page = html(&region_loss());
     let (_, after) =
         page.split_once("<table class=\"incidents\">").expect("the page has the table");
     let (table, _) = after.split_once("</table>").expect("the table is closed");
@@ -317,7 +325,7 @@ fn incident_times_are_shown_to_the_millisecond() {
 
 #[test]
 fn missing_recovery_times_are_shown_as_never() {
-    let mut outcome = rehearsed();
+    let mut outcome = region_loss();
     let class = ClassIncident { pause_ms: None, rto_ms: None, ..class("multi-region", [0; 5]) };
     let never = Incident {
         to_ms: None,
@@ -335,9 +343,9 @@ fn missing_recovery_times_are_shown_as_never() {
 #[test]
 fn a_failed_run_shows_its_first_violation_and_the_preceding_events() {
     let page = html(&broken());
-    assert!(page.contains("First broken: lost, at 20.250 s; 1 later finding below."));
-    assert!(page.contains("broken: lost</text>"), "the time axis marks the violation");
-    let (_, after) = page.split_once("Just before").expect("the page has the section");
+    assert!(page.contains("First violation: lost at 20.250 s; 1 later violation below."));
+    assert!(page.contains("violation: lost</text>"), "the time axis marks the violation");
+    let (_, after) = page.split_once("Events before").expect("the page has the section");
     let (before, _) = after.split_once("</table>").expect("the section has a table");
     assert!(
         before.contains("step 40.") && before.contains("step 26."),
@@ -351,10 +359,14 @@ fn a_failed_run_shows_its_first_violation_and_the_preceding_events() {
 
 #[test]
 fn the_page_shows_the_replay_command() {
-    let mut outcome = rehearsed();
+    let mut outcome = region_loss();
     assert!(html(&outcome).contains("<code>hearth sim run region-loss --seed 42</code>"));
-    outcome.scenario = "drawn-42".into();
-    assert!(html(&outcome).contains("<code>hearth sim replay 42</code>"));
+    assert!(
+        super::html(&outcome, Some("drills/loss.toml"))
+            .contains("<code>hearth sim run drills/loss.toml --seed 42</code>"),
+        "a scenario file is replayed by its path, not by its name"
+    );
+    assert!(super::html(&outcome, None).contains("<code>hearth sim replay 42</code>"));
     outcome.scenario = "my run's".into();
     assert!(html(&outcome).contains(&format!(
         "<code>hearth sim run {} --seed 42</code>",
@@ -375,14 +387,14 @@ fn drawings_contain_only_finite_numbers() {
 
 #[test]
 fn the_page_size_is_bounded_for_a_long_run() {
-    let page = html(&odd());
+    let page = html(&extreme());
     assert!(page.len() < 2_000_000, "{} bytes", page.len());
     assert!(page.contains("The last 1\u{202f}000 of 30\u{202f}000 entries"));
 }
 
 #[test]
 fn the_map_highlights_only_affected_regions_and_links() {
-    let page = html(&rehearsed());
+    let page = html(&region_loss());
     assert_eq!(
         page.matches("class=\"region is-hit\"").count(),
         1,
@@ -394,7 +406,7 @@ fn the_map_highlights_only_affected_regions_and_links() {
 
 #[test]
 fn json_is_one_line_with_fields_in_declaration_order() {
-    let mut outcome = rehearsed();
+    let mut outcome = region_loss();
     outcome.seconds[0].p50_ms = f64::NAN;
     let line = json(&outcome);
     assert!(!line.contains('\n') && line.starts_with("{\"scenario\":\"region-loss\",\"about\":"));

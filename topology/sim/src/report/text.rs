@@ -34,11 +34,11 @@ fn is_direction_mark(character: char) -> bool {
 
 /// Truncates text to `chars_max` characters, ending with an ellipsis if it was longer. The result
 /// is not escaped.
-pub(super) fn shortened(words: &str, chars_max: usize) -> String {
-    if words.chars().count() <= chars_max {
-        return words.to_owned();
+pub(super) fn shortened(text: &str, chars_max: usize) -> String {
+    if text.chars().count() <= chars_max {
+        return text.to_owned();
     }
-    let mut short: String = words.chars().take(chars_max.saturating_sub(1)).collect();
+    let mut short: String = text.chars().take(chars_max.saturating_sub(1)).collect();
     short.truncate(short.trim_end().len());
     short.push('…');
     short

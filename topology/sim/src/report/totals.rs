@@ -20,18 +20,18 @@ pub(super) fn section(outcome: &Outcome) -> String {
         ("Recovered from a lost region", counts.recovered),
         ("Packets", counts.packets),
     ];
-    let wrongs = [
+    let errors = [
         ("Lost: acknowledged but not delivered", counts.lost),
         ("Duplicated: stored or delivered twice", counts.duplicated),
         ("Inconsistent order or content", counts.reordered),
         ("Gaps: sequence numbers not delivered", counts.gaps),
     ];
-    let fine: String = traffic.iter().map(|(name, count)| row(name, *count, "")).collect();
-    let wrong: String =
-        wrongs.iter().map(|(name, count)| row(name, *count, class(*count))).collect();
+    let traffic_rows: String = traffic.iter().map(|(name, count)| row(name, *count, "")).collect();
+    let error_rows: String =
+        errors.iter().map(|(name, count)| row(name, *count, class(*count))).collect();
     format!(
-        "<div class=\"pair\"><table><caption>Traffic</caption><tbody>{fine}</tbody></table>\
-         <table><caption>Must be 0</caption><tbody>{wrong}</tbody></table></div>"
+        "<div class=\"pair\"><table><caption>Traffic</caption><tbody>{traffic_rows}</tbody></table>\
+         <table><caption>Must be 0</caption><tbody>{error_rows}</tbody></table></div>"
     )
 }
 

@@ -5,38 +5,25 @@ use super::text::{Escaped, NOTHING, counted, moment, span, span_or};
 use super::timeline;
 use crate::outcome::{ClassIncident, Outcome, Violation};
 
-const BROKEN_SHOWN_MAX: usize = 10;
+const VIOLATIONS_SHOWN_MAX: usize = 10;
 /// Number of timeline entries shown before the first violation. They usually include its cause.
 const ENTRIES_BEFORE: usize = 15;
 
 /// Renders the headline, the key statistics and the violations.
-pub(super) fn section(outcome: &Outcome) -> String {
-    format!("{}{}{}", headline(outcome), figures(outcome), broken(outcome))
+pub(super) fn section(outcome: &Outcome, replay_command: &str) -> String {
+    format!("{}{}{}", headline(outcome, replay_command), figures(outcome), violations(outcome))
 }
 
-/// Returns the command that replays this run, with the scenario's name shell-quoted if necessary.
-pub(super) fn command(outcome: &Outcome) -> String {
-    let Outcome { scenario, seed, .. } = outcome;
-    if scenario.starts_with("drawn-") {
-        return format!("hearth sim replay {seed}");
-    }
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
-    if !scenario.is_empty() && scenario.chars().all(is_plain) {
-        return format!("hearth sim run {scenario} --seed {seed}");
-    }
-    format!("hearth sim run '{}' --seed {seed}", scenario.replace('\'', r"'\''"))
+/// Returns `PASSED` or `FAILED`.
+pub(super) fn status(outcome: &Outcome) -> &'static str {
+    if outcome.held { "PASSED" } else { "FAILED" }
 }
 
-/// Returns `HELD` or `BROKEN`.
-pub(super) fn word(outcome: &Outcome) -> &'static str {
-    if outcome.held { "HELD" } else { "BROKEN" }
-}
-
-fn headline(outcome: &Outcome) -> String {
+fn headline(outcome: &Outcome, replay_command: &str) -> String {
     let (class, sign, meaning) = if outcome.held {
         ("held", "✓", "All invariants held.".to_owned())
     } else {
-        ("broken", "✕", first_broken(outcome))
+        ("broken", "✕", first_violation(outcome))
     };
     let name = if outcome.scenario.is_empty() { "unnamed scenario" } else { &outcome.scenario };
     format!(
@@ -44,7 +31,7 @@ fn headline(outcome: &Outcome) -> String {
          <div><h1>{}</h1><p class=\"about\">{}</p><p><strong>{}</strong></p></div></header>\
          <dl class=\"facts\">{}{}{}{}</dl>\
          <p class=\"command\"><span>Replay</span><code>{}</code></p>",
-        word(outcome),
+        status(outcome),
         Escaped(name),
         Escaped(&outcome.about),
         Escaped(&meaning),
@@ -52,20 +39,22 @@ fn headline(outcome: &Outcome) -> String {
         fact("Seed", &outcome.seed.to_string()),
         fact(
             "Virtual time",
-            &format!("{} (in {} CPU)", span(outcome.virtual_ms), span(outcome.cpu_ms))
+            &format!("{} ({} of CPU time)", span(outcome.virtual_ms), span(outcome.cpu_ms))
         ),
         fact("Hash", &outcome.hash),
-        Escaped(&command(outcome))
+        Escaped(replay_command)
     )
 }
 
-fn first_broken(outcome: &Outcome) -> String {
-    let Some(first) = outcome.broken.first() else { return "No invariant is named.".to_owned() };
+fn first_violation(outcome: &Outcome) -> String {
+    let Some(first) = outcome.broken.first() else {
+        return "No violation was recorded.".to_owned();
+    };
     let more = match outcome.broken.len() - 1 {
         0 => String::new(),
-        count => format!("; {} below", counted(count as u64, "later finding")),
+        count => format!("; {} below", counted(count as u64, "later violation")),
     };
-    format!("First broken: {}, at {}{more}.", first.invariant, moment(first.at_ms))
+    format!("First violation: {} at {}{more}.", first.invariant, moment(first.at_ms))
 }
 
 fn fact(name: &str, value: &str) -> String {
@@ -126,19 +115,20 @@ fn durabilities(outcome: &Outcome) -> Vec<&str> {
     found
 }
 
-fn broken(outcome: &Outcome) -> String {
+fn violations(outcome: &Outcome) -> String {
     let Some(first) = outcome.broken.first() else { return String::new() };
-    let rows: String = outcome.broken.iter().take(BROKEN_SHOWN_MAX).map(broken_row).collect();
-    let left_out = outcome.broken.len().saturating_sub(BROKEN_SHOWN_MAX) as u64;
+    let rows: String =
+        outcome.broken.iter().take(VIOLATIONS_SHOWN_MAX).map(violation_row).collect();
+    let left_out = outcome.broken.len().saturating_sub(VIOLATIONS_SHOWN_MAX) as u64;
     let more = match left_out {
         0 => String::new(),
         _ => format!(
             "<p class=\"quiet\">{} not shown. The JSON output has all of them.</p>",
-            counted(left_out, "later finding")
+            counted(left_out, "later violation")
         ),
     };
     format!(
-        "<section aria-labelledby=\"broken\"><h2 id=\"broken\">Broken invariants</h2><div \
+        "<section aria-labelledby=\"broken\"><h2 id=\"broken\">Invariant violations</h2><div \
          class=\"wide\"><table><thead><tr><th scope=\"col\">Invariant</th><th scope=\"col\" \
          class=\"num\">Detected at</th><th \
          scope=\"col\">Details</th></tr></thead><tbody>{rows}</tbody></table></div>{more}{}</section>",
@@ -146,7 +136,7 @@ fn broken(outcome: &Outcome) -> String {
     )
 }
 
-fn broken_row(broken: &Violation) -> String {
+fn violation_row(broken: &Violation) -> String {
     format!(
         "<tr><th scope=\"row\"><code>{}</code></th><td class=\"num\">{}</td><td class=\"words\">{}</td></tr>",
         Escaped(&broken.invariant),
@@ -162,7 +152,7 @@ fn before(outcome: &Outcome, first: &Violation) -> String {
         .rposition(|entry| entry.at_ms <= first.at_ms)
         .map_or(0, |last| last + 1);
     let entries = &outcome.timeline[end.saturating_sub(ENTRIES_BEFORE)..end];
-    let heading = format!("<h3>Just before <code>{}</code></h3>", Escaped(&first.invariant));
+    let heading = format!("<h3>Events before <code>{}</code></h3>", Escaped(&first.invariant));
     if entries.is_empty() {
         return format!(
             "{heading}<p class=\"quiet\">{NOTHING} the timeline has no earlier events.</p>"

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use anyhow::bail;
+use futures_util::FutureExt as _;
 use rand::Rng as _;
 use wire::RegionId;
 
@@ -23,27 +24,27 @@ impl Run<'_> {
         &mut self,
         population: &Arc<Population>,
     ) -> anyhow::Result<Vec<SimConversation>> {
-        let made = Created::default();
-        let wanted = population.plans.len();
+        let created = Created::default();
+        let expected = population.plans.len();
         for (region, workload) in self.workloads.clone() {
-            for (maker, plan) in setup::planned_in(population, region) {
+            for (creator, plan) in setup::planned_in(population, region) {
                 let seed = self.rng.random();
-                let task = setup::make(
+                let task = setup::create(
                     workload.clone(),
                     Arc::clone(population),
-                    maker,
+                    creator,
                     plan,
                     seed,
-                    made.clone(),
+                    created.clone(),
                 );
                 self.spawn(region, task);
             }
         }
-        let counted = made.clone();
+        let counted = created.clone();
         self.wait_until("the conversations are created", SETTLE_TIMEOUT, move |_| {
-            counted.count() >= wanted
+            counted.count() >= expected
         })?;
-        match made.so_far() {
+        match created.snapshot() {
             (conversations, errors) if errors.is_empty() && !conversations.is_empty() => {
                 Ok(conversations)
             }
@@ -58,15 +59,15 @@ impl Run<'_> {
         invitations: &Invitations,
     ) {
         let load = &self.scenario.load;
-        let pace = SendRate::of(load, population.residents.len());
-        let readers = population.residents.len() as f64;
-        for who in &population.residents {
+        let rate = SendRate::of(load, population.writers.len());
+        let readers = population.writers.len() as f64;
+        for who in &population.writers {
             let (Some(workload), seed) =
                 (self.workloads.get(&who.region).cloned(), self.rng.random())
             else {
                 continue;
             };
-            let writer = Writer::new(workload.clone(), who.clone(), conversations, pace, seed);
+            let writer = Writer::new(workload.clone(), who.clone(), conversations, rate, seed);
             self.spawn(who.region, writer.run());
             if load.reads_per_s > 0.0 {
                 let reads = operations::read(
@@ -119,9 +120,9 @@ impl Run<'_> {
             let watcher = if is_guest {
                 Watcher::guest(workload, who.clone(), seed)
             } else {
-                let residents = population.residents.iter();
-                let users = residents.filter(|resident| resident.tenant == who.tenant);
-                let users = users.map(|resident| resident.user.to_string()).collect();
+                let writers = population.writers.iter();
+                let users = writers.filter(|writer| writer.tenant == who.tenant);
+                let users = users.map(|writer| writer.user.to_string()).collect();
                 Watcher::new(workload, who.clone(), conversations, users, seed)
             };
             self.spawn(who.region, watcher.run());
@@ -132,7 +133,7 @@ impl Run<'_> {
     pub(super) fn check_presence(&mut self) -> anyhow::Result<()> {
         if !self.poll_until(PRESENCE_TIMEOUT, |run| run.ledger.presence_mismatches().is_empty())? {
             let what = self.ledger.presence_mismatches().join("; ");
-            self.ledger.broken("presence", millis(self.cluster.now()), what);
+            self.ledger.record_violation("presence", millis(self.cluster.now()), what);
         }
         Ok(())
     }
@@ -144,7 +145,7 @@ impl Run<'_> {
         conversations: &[SimConversation],
     ) -> anyhow::Result<()> {
         let reading = ReadProgress::default();
-        let mut wanted = 0;
+        let mut expected = 0;
         for watcher in &population.watchers {
             let Some(workload) = self.workloads.get(&watcher.region).cloned() else { continue };
             for conversation in conversations
@@ -152,7 +153,7 @@ impl Run<'_> {
                 .filter(|conversation| conversation.members.contains(&watcher.user))
             {
                 let seed = self.rng.random();
-                wanted += 1;
+                expected += 1;
                 let task = operations::read_all(
                     workload.clone(),
                     watcher.clone(),
@@ -164,18 +165,18 @@ impl Run<'_> {
             }
         }
         let counted = reading.clone();
-        let is_read = self.poll_until(READ_TIMEOUT, move |_| counted.so_far().0 >= wanted)?;
-        let (_, errors) = reading.so_far();
+        let is_read = self.poll_until(READ_TIMEOUT, move |_| counted.snapshot().0 >= expected)?;
+        let (_, errors) = reading.snapshot();
         if !is_read || !errors.is_empty() {
             let what = format!("histories could not be read: {}", errors.join("; "));
-            self.ledger.broken("unreadable", millis(self.cluster.now()), what);
+            self.ledger.record_violation("unreadable", millis(self.cluster.now()), what);
         }
         Ok(())
     }
 
     fn spawn(&mut self, region: RegionId, task: impl Future<Output = ()> + Send + 'static) {
         if let Some(handle) = self.cluster.clients(region).and_then(|machine| machine.handle()) {
-            handle.spawn(task);
+            handle.spawn(task.boxed());
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::workload::agreements::name;
 
 /// Returns the violations in `log`, given the acknowledged renames.
 pub(super) fn check(log: &[Change], renamed: &BTreeSet<u32>) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut violations = Vec::new();
     let (mut names, mut pins) = (BTreeSet::new(), Vec::new());
     for change in log {
         match &change.event {
@@ -25,30 +25,36 @@ pub(super) fn check(log: &[Change], renamed: &BTreeSet<u32>) -> Vec<String> {
                 pins.extend(pinned.pinned.then_some(pinned.seq));
                 if pins != pinned.pins {
                     let (id, ver) = (change.conversation, change.ver);
-                    wrong.push(format!("{id} at ver {ver} pins {:?}, not {pins:?}", pinned.pins));
+                    violations.push(format!(
+                        "{id} at ver {ver} has pins {:?}, expected {pins:?}",
+                        pinned.pins
+                    ));
                     pins.clone_from(&pinned.pins);
                 }
             }
             Event::Revised(revised) if revised.pins.is_some() => {
                 pins.retain(|pin| *pin != revised.message.seq);
                 if revised.pins.as_ref() != Some(&pins) {
-                    let (id, ver, now) = (change.conversation, change.ver, &revised.pins);
-                    wrong.push(format!("{id} at ver {ver} pins {now:?}, not {pins:?}"));
+                    let (id, ver, actual) = (change.conversation, change.ver, &revised.pins);
+                    violations
+                        .push(format!("{id} at ver {ver} has pins {actual:?}, expected {pins:?}"));
                     pins = revised.pins.clone().unwrap_or_default();
                 }
             }
             _ => {}
         }
     }
-    let Some(Change { conversation, .. }) = log.first() else { return wrong };
+    let Some(Change { conversation, .. }) = log.first() else { return violations };
     let last = renamed.iter().rev().find(|n| names.contains(&name(**n)));
     for n in renamed.iter().filter(|n| !names.contains(&name(**n))) {
         // A rename that was lost with its region is not recovered if the group has a later name.
-        let is_overruled = conversation.shard.durability == Durability::Region
+        let is_superseded = conversation.shard.durability == Durability::Region
             && last.is_some_and(|last| last > n);
-        if !is_overruled {
-            wrong.push(format!("{conversation} was called \"{}\", and nobody knows", name(*n)));
+        if !is_superseded {
+            let name = name(*n);
+            violations
+                .push(format!("acknowledged rename of {conversation} to \"{name}\" was lost"));
         }
     }
-    wrong
+    violations
 }

@@ -33,9 +33,9 @@ pub(super) fn check(log: &[Change]) -> Option<String> {
                     by.remove(&reacted.by)
                 };
                 if by.len() != reacted.count as usize {
-                    let (count, right) = (reacted.count, by.len());
+                    let (count, expected) = (reacted.count, by.len());
                     return Some(format!(
-                        "{} counts {count} reactions to seq {seq}, not {right}",
+                        "{} has {count} reactions to seq {seq}, expected {expected}",
                         at()
                     ));
                 }
@@ -48,16 +48,16 @@ pub(super) fn check(log: &[Change]) -> Option<String> {
 
 /// Returns the log as readers see it, with each message's content replaced by its latest revision.
 pub(super) fn as_read(mut log: Vec<Change>) -> Vec<Change> {
-    let mut now: BTreeMap<u64, Message> = BTreeMap::new();
+    let mut latest: BTreeMap<u64, Message> = BTreeMap::new();
     for change in log.iter_mut().rev() {
         match &mut change.event {
             Event::Revised(revised) => {
                 let message = &mut revised.message;
-                message.draft = now.entry(message.seq).or_insert(message.clone()).draft.clone();
+                message.draft = latest.entry(message.seq).or_insert(message.clone()).draft.clone();
             }
             Event::Message(message) => {
-                if let Some(now) = now.remove(&message.seq) {
-                    *message = now;
+                if let Some(latest) = latest.remove(&message.seq) {
+                    *message = latest;
                 }
             }
             _ => {}

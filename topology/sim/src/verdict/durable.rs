@@ -55,13 +55,12 @@ pub(super) fn check(
     store: &Simulated,
     world: &World,
 ) -> Vec<(&'static str, String)> {
-    let mut broken = Vec::new();
+    let mut violations = Vec::new();
     let mut logged: BTreeMap<ConversationId, Vec<&Change>> = BTreeMap::new();
     for (shard, frames) in frames {
         for (expected, frame) in frames.iter().enumerate() {
             if frame.slot.0 != expected as u64 {
-                broken
-                    .push(("hole", format!("slot {expected} of {shard} holds no row that counts")));
+                violations.push(("hole", format!("slot {expected} of {shard} has no valid row")));
                 break;
             }
         }
@@ -71,14 +70,15 @@ pub(super) fn check(
                 world.zone(shard.zone).map_or(1, |zone| zone.regions.len() / 2 + 1)
             }
         };
-        let thin = frames.iter().find(|frame| store.copies(*shard, frame.at()) < needed);
-        if let Some(frame) = thin {
+        let under_replicated =
+            frames.iter().find(|frame| store.copies(*shard, frame.at()) < needed);
+        if let Some(frame) = under_replicated {
             let copies = store.copies(*shard, frame.at());
             let what = format!(
-                "slot {} (epoch {}) of {shard} is on {copies} replicas, not {needed}",
+                "slot {} (epoch {}) of {shard} is on {copies} replicas, expected {needed}",
                 frame.slot.0, frame.epoch.0
             );
-            broken.push(("durable", what));
+            violations.push(("durable", what));
         }
         for change in frames.iter().flat_map(|frame| &frame.changes) {
             logged.entry(change.conversation).or_default().push(change);
@@ -89,23 +89,23 @@ pub(super) fn check(
             logged.remove(id).unwrap_or_default().into_iter().cloned().collect();
         // The conversation may have moved between shards.
         logged.sort_by_key(|change| change.ver);
-        broken.extend(amendments::check(&logged).map(|what| ("amended", what)));
+        violations.extend(amendments::check(&logged).map(|what| ("amended", what)));
         let logged = amendments::as_read(logged);
         let differs = logged.iter().zip(projected).find(|(logged, projected)| logged != projected);
         if let Some((logged, projected)) = differs {
             let what = format!(
-                "the log says ver {} of {id} at epoch {}, the projections ver {} at epoch {}, and not the same",
+                "{id} differs between the log (ver {}, epoch {}) and the projections (ver {}, epoch {})",
                 logged.ver, logged.epoch.0, projected.ver, projected.epoch.0
             );
-            broken.push(("projected", what));
+            violations.push(("projected", what));
         } else if logged.len() != projected.len() {
             let what = format!(
                 "{id} has {} changes in the log and {} in the projections",
                 logged.len(),
                 projected.len()
             );
-            broken.push(("projected", what));
+            violations.push(("projected", what));
         }
     }
-    broken
+    violations
 }

@@ -61,7 +61,7 @@ pub(super) fn outcome(
 
 fn regions(evidence: &Evidence<'_>) -> Vec<RegionInfo> {
     let world = &evidence.scenario.world;
-    let facts = world.regions.iter().map(|region| RegionInfo {
+    let regions = world.regions.iter().map(|region| RegionInfo {
         name: region.name.clone(),
         lat: region.lat,
         lon: region.lon,
@@ -69,7 +69,7 @@ fn regions(evidence: &Evidence<'_>) -> Vec<RegionInfo> {
         cores: region.cores,
         edges: region.edges,
     });
-    facts.collect()
+    regions.collect()
 }
 
 fn links(evidence: &Evidence<'_>) -> Vec<LinkInfo> {
@@ -99,20 +99,20 @@ fn incident(evidence: &Evidence<'_>, outage: &RegionOutage, sends: &[SendRecord]
     let world = &evidence.scenario.world;
     let since = |at: u64| at.saturating_sub(outage.from_ms);
     let homed = world.shards_homed_in(outage.region);
-    let mut promises: Vec<DurabilityScope> =
+    let mut scopes: Vec<DurabilityScope> =
         homed.iter().map(|shard| (shard.durability, shard.zone)).collect();
-    promises.sort_by_key(|(class, zone)| (*class == Durability::Region, *zone));
-    promises.dedup();
+    scopes.sort_by_key(|(class, zone)| (*class == Durability::Region, *zone));
+    scopes.dedup();
     Incident {
         region: world.region_name(outage.region),
         kind: if outage.is_drain { "drained" } else { "lost" }.into(),
         from_ms: outage.from_ms.saturating_sub(evidence.origin_ms),
         to_ms: outage.to_ms.map(|at| at.saturating_sub(evidence.origin_ms)),
-        detection_ms: outage.noticed_ms.map(since),
+        detection_ms: outage.detected_ms.map(since),
         takeover_ms: outage
             .served_ms
-            .map(|at| at.saturating_sub(outage.noticed_ms.unwrap_or(outage.from_ms))),
-        classes: promises
+            .map(|at| at.saturating_sub(outage.detected_ms.unwrap_or(outage.from_ms))),
+        classes: scopes
             .into_iter()
             .map(|scope| class_incident(world, outage, scope, sends))
             .collect(),
@@ -129,16 +129,16 @@ fn class_incident(
         let shard = sent.conversation.shard;
         shard.home == outage.region && (shard.durability, shard.zone) == scope
     };
-    let ours: Vec<&SendRecord> = sends.iter().filter(home).collect();
+    let matching: Vec<&SendRecord> = sends.iter().filter(home).collect();
     let from = outage.from_ms;
     // The affected sends were in flight when the incident began or were started during it.
     let to = outage.to_ms.unwrap_or(u64::MAX);
-    let affected = ours
+    let affected = matching
         .iter()
         .filter(|sent| sent.sent_ms <= to && sent.acked_ms.is_none_or(|acked| acked >= from));
-    let waits =
-        affected.clone().filter_map(|sent| Some(sent.acked_ms?.saturating_sub(sent.sent_ms)));
-    let after = ours.iter().filter(|sent| sent.sent_ms >= from).filter_map(|sent| sent.acked_ms);
+    let waits = affected.clone().filter_map(|sent| wait_ms(sent));
+    let after =
+        matching.iter().filter(|sent| sent.sent_ms >= from).filter_map(|sent| sent.acked_ms);
     let (at_risk, rpo_ms) = outage.at_risk.get(&scope).copied().unwrap_or_default();
     ClassIncident {
         durability: match world.zone(scope.1).filter(|_| world.zones.len() > 1) {
@@ -155,18 +155,18 @@ fn class_incident(
 
 /// Returns the peak number of these sends that were unacknowledged at the same time.
 fn peak_backlog<'a>(sends: impl Iterator<Item = &'a SendRecord>) -> u64 {
-    let mut turns: Vec<(u64, i64)> = Vec::new();
+    let mut deltas: Vec<(u64, i64)> = Vec::new();
     for sent in sends {
-        turns.push((sent.sent_ms, 1));
-        turns.extend(sent.acked_ms.map(|acked| (acked, -1)));
+        deltas.push((sent.sent_ms, 1));
+        deltas.extend(sent.acked_ms.map(|acked| (acked, -1)));
     }
-    turns.sort_unstable();
-    let (mut now, mut most) = (0_i64, 0);
-    for (_, turn) in turns {
-        now += turn;
-        most = most.max(now);
+    deltas.sort_unstable();
+    let (mut backlog, mut peak) = (0_i64, 0);
+    for (_, delta) in deltas {
+        backlog += delta;
+        peak = peak.max(backlog);
     }
-    most.unsigned_abs()
+    peak.unsigned_abs()
 }
 
 fn clients(evidence: &Evidence<'_>, sends: &[SendRecord]) -> Vec<RegionClients> {
@@ -174,9 +174,10 @@ fn clients(evidence: &Evidence<'_>, sends: &[SendRecord]) -> Vec<RegionClients> 
     let last = evidence.spans.iter().map(|(_, _, to)| millis(*to)).max().unwrap_or(u64::MAX);
     let reconnects = evidence.ledger.reconnects();
     let of_region = |region: RegionId| {
-        let ours: Vec<&SendRecord> = sends.iter().filter(|sent| sent.region == region).collect();
+        let matching: Vec<&SendRecord> =
+            sends.iter().filter(|sent| sent.region == region).collect();
         let phase = |name: &str, is_in: &dyn Fn(u64) -> bool| {
-            latency(name, ours.iter().filter(|sent| is_in(sent.sent_ms)).copied())
+            latency(name, matching.iter().filter(|sent| is_in(sent.sent_ms)).copied())
         };
         RegionClients {
             region: evidence.scenario.world.region_name(region),
@@ -185,7 +186,7 @@ fn clients(evidence: &Evidence<'_>, sends: &[SendRecord]) -> Vec<RegionClients> 
                 phase("during", &|at| at >= first && at <= last),
                 phase("after", &|at| at > last),
             ],
-            longest_pause_ms: ours.iter().filter_map(|sent| wait_ms(sent)).max().unwrap_or(0),
+            longest_pause_ms: matching.iter().filter_map(|sent| wait_ms(sent)).max().unwrap_or(0),
             reconnects: reconnects.get(&region).copied().unwrap_or(0),
         }
     };

@@ -1,16 +1,12 @@
 //! A workload in which a group's owner renames the group and pins messages.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-
-use client::Http;
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::time::sleep;
 use wire::ConversationId;
 use wire::client::http::ChangeSettings;
 
-use super::operations::pause;
+use super::operations::random_interval;
 use super::population::SimUser;
 use super::{Phase, Workload};
 
@@ -29,12 +25,11 @@ pub async fn agree(
     seed: u64,
 ) {
     let mut rng = SmallRng::seed_from_u64(seed);
-    let turn = Arc::new(AtomicUsize::new(0));
-    let http = Http::new(&workload.options(&owner.tenant, &owner.user, &turn, rng.random()));
+    let http = workload.http(&owner.tenant, &owner.user, rng.random());
     let mut names = vec![0; groups.len()];
     workload.wait_for(Phase::Load).await;
     while *workload.phase.borrow() == Phase::Load && !groups.is_empty() {
-        sleep(pause(per_s, &mut rng)).await;
+        sleep(random_interval(per_s, &mut rng)).await;
         let n = rng.random_range(0..groups.len());
         let group = groups[n];
         if rng.random_bool(0.5) {
@@ -44,7 +39,7 @@ pub async fn agree(
             // A rename that completes after the load may be missing from the logs that the verdict
             // reads.
             if is_done && *workload.phase.borrow() == Phase::Load {
-                workload.ledger.renamed(group, names[n]);
+                workload.ledger.record_rename(group, names[n]);
             }
         } else {
             let (seq, pinned) = (rng.random_range(1..20), rng.random_bool(0.7));

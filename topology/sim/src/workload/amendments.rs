@@ -1,10 +1,6 @@
 //! A workload that edits, deletes and reacts to messages. It provokes races on the same message:
 //! each deletion is concurrent with an edit, and all changes target the newest messages.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-
-use client::Http;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -12,7 +8,7 @@ use tokio::time::sleep;
 use wire::ClientMsgId;
 use wire::client::http::EditMessage;
 
-use super::operations::pause;
+use super::operations::random_interval;
 use super::population::SimUser;
 use super::{Phase, SimConversation, Workload, marker};
 
@@ -30,9 +26,8 @@ pub async fn amend(
     seed: u64,
 ) {
     let mut rng = SmallRng::seed_from_u64(seed);
-    let turn = Arc::new(AtomicUsize::new(0));
-    let http = Http::new(&workload.options(&who.tenant, &who.user, &turn, rng.random()));
-    let mine: Vec<SimConversation> = conversations
+    let http = workload.http(&who.tenant, &who.user, rng.random());
+    let joined: Vec<SimConversation> = conversations
         .into_iter()
         .filter(|conversation| conversation.members.contains(&who.user))
         .collect();
@@ -40,8 +35,8 @@ pub async fn amend(
     let mut named = 0;
     workload.wait_for(Phase::Load).await;
     while *workload.phase.borrow() == Phase::Load {
-        sleep(pause(per_s, &mut rng)).await;
-        let Some(id) = mine.choose(&mut rng).map(|conversation| conversation.id) else { return };
+        sleep(random_interval(per_s, &mut rng)).await;
+        let Some(id) = joined.choose(&mut rng).map(|conversation| conversation.id) else { return };
         let Ok(page) = http.history(id, None, None, NEWEST).await else { continue };
         let Some(message) = page.messages.choose(&mut rng) else { continue };
         let mut name = |what: &str| {
@@ -53,7 +48,7 @@ pub async fn amend(
             let body = format!("{marker} {} thinks again", who.user);
             let (client_msg_id, mentions) = (name("edit"), Vec::new());
             let edit = EditMessage { client_msg_id, body, mentions, meta: None };
-            let deletion = ClientMsgId::new(name("deletion")).expect("a short plain name");
+            let deletion = ClientMsgId::new(name("deletion")).expect("the ID is short and ASCII");
             if rng.random_bool(0.5) {
                 http.edit(id, seq, &edit).await
             } else {
@@ -61,7 +56,7 @@ pub async fn amend(
                 both.1
             }
         } else {
-            let emoji = REACTIONS.choose(&mut rng).expect("there are two");
+            let emoji = REACTIONS.choose(&mut rng).expect("REACTIONS is not empty");
             http.react(id, seq, emoji, rng.random_bool(0.8)).await
         };
         match done {

@@ -3,10 +3,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
-use client::Http;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
@@ -65,19 +63,14 @@ pub async fn edit(
 ) {
     let Edits { per_s, seed, invitations } = edits;
     let mut rng = SmallRng::seed_from_u64(seed);
-    let http = Http::new(&workload.options(
-        &owner.tenant,
-        &owner.user,
-        &Arc::new(AtomicUsize::new(0)),
-        rng.random(),
-    ));
-    let mut inside = vec![false; groups.len()];
+    let http = workload.http(&owner.tenant, &owner.user, rng.random());
+    let mut is_member = vec![false; groups.len()];
     workload.wait_for(Phase::Load).await;
     while *workload.phase.borrow() == Phase::Load && !groups.is_empty() {
-        sleep(pause(per_s, &mut rng)).await;
+        sleep(random_interval(per_s, &mut rng)).await;
         let n = rng.random_range(0..groups.len());
         let who = vec![guest.to_string()];
-        let change = if inside[n] {
+        let change = if is_member[n] {
             ChangeMembers { remove: who, ..ChangeMembers::default() }
         } else {
             invitations.add(&guest, groups[n], workload.now_ms());
@@ -85,7 +78,7 @@ pub async fn edit(
         };
         match http.change_members(groups[n], &change).await {
             Ok(_) => {
-                inside[n] = !inside[n];
+                is_member[n] = !is_member[n];
                 workload.ledger.count(|counts| counts.edits += 1);
             }
             // The same change is retried later. This is safe because it is atomic and idempotent.
@@ -103,26 +96,21 @@ pub async fn read(
     seed: u64,
 ) {
     let mut rng = SmallRng::seed_from_u64(seed);
-    let http = Http::new(&workload.options(
-        &who.tenant,
-        &who.user,
-        &Arc::new(AtomicUsize::new(0)),
-        rng.random(),
-    ));
+    let http = workload.http(&who.tenant, &who.user, rng.random());
     workload.wait_for(Phase::Load).await;
     let mut n = 0;
     while *workload.phase.borrow() == Phase::Load {
-        sleep(pause(per_s, &mut rng)).await;
-        let mine = |conversation: &&SimConversation| conversation.members.contains(&who.user);
-        let mine: Vec<&SimConversation> = conversations.iter().filter(mine).collect();
-        let Some(conversation) = mine.choose(&mut rng) else { return };
+        sleep(random_interval(per_s, &mut rng)).await;
+        let joined = |conversation: &&SimConversation| conversation.members.contains(&who.user);
+        let joined: Vec<&SimConversation> = conversations.iter().filter(joined).collect();
+        let Some(conversation) = joined.choose(&mut rng) else { return };
         let after = rng.random_bool(0.5).then(|| rng.random_range(0..20));
         let limit = rng.random_range(1..50);
         if let Ok(page) = http.history(conversation.id, None, after, limit).await {
             n += 1;
             workload.ledger.count(|counts| counts.reads += 1);
             for message in &page.messages {
-                workload.ledger.shown(
+                workload.ledger.record_delivery(
                     &format!("page {n} of {}", who.user),
                     conversation.id,
                     message,
@@ -132,7 +120,7 @@ pub async fn read(
         }
         if let Ok(receipts) = http.receipts(conversation.id).await {
             let nothing = BTreeMap::new();
-            workload.ledger.read_up_to(
+            workload.ledger.record_read_cursors(
                 conversation.id,
                 cursors(receipts),
                 &nothing,
@@ -147,7 +135,7 @@ fn cursors(receipts: ReceiptsResponse) -> impl Iterator<Item = (String, u64)> {
     members.filter_map(|member| Some((member.user_id, member.read_seq?)))
 }
 
-pub(super) fn pause(per_s: f64, rng: &mut SmallRng) -> Duration {
+pub(super) fn random_interval(per_s: f64, rng: &mut SmallRng) -> Duration {
     Duration::from_secs_f64(rng.random_range(0.5..1.5) / per_s.max(0.001))
         .min(Duration::from_secs(3_600))
 }
@@ -161,7 +149,7 @@ pub struct ReadProgress {
 impl ReadProgress {
     /// Returns the number of finished reads and their errors.
     #[must_use]
-    pub fn so_far(&self) -> (usize, Vec<String>) {
+    pub fn snapshot(&self) -> (usize, Vec<String>) {
         self.inner.lock().clone()
     }
 }
@@ -175,13 +163,12 @@ pub async fn read_all(
     seed: u64,
     reading: ReadProgress,
 ) {
-    let options = workload.options(&who.tenant, &who.user, &Arc::new(AtomicUsize::new(0)), seed);
-    let observer = format!("the history as {} reads it", who.user);
-    workload.ledger.watches(&observer, conversation.id);
-    let http = Http::new(&options);
+    let observer = format!("final history read by {}", who.user);
+    workload.ledger.require_all_messages(&observer, conversation.id);
+    let http = workload.http(&who.tenant, &who.user, seed);
     // Snapshot the cursors first, because other clients may see newer ones while a slow response is
     // in flight.
-    let before = workload.ledger.shown_as_read(conversation.id);
+    let before = workload.ledger.read_cursors(conversation.id);
     let (read, receipts) =
         (http.history_after(conversation.id, 0).await, http.receipts(conversation.id).await);
     let mut inner = reading.inner.lock();
@@ -189,14 +176,19 @@ pub async fn read_all(
     match read {
         Ok(messages) => {
             for message in &messages {
-                workload.ledger.shown(&observer, conversation.id, message, workload.now_ms());
+                workload.ledger.record_delivery(
+                    &observer,
+                    conversation.id,
+                    message,
+                    workload.now_ms(),
+                );
             }
         }
         Err(error) => inner.1.push(format!("{observer}, {}: {error}", conversation.id)),
     }
     match receipts {
         Ok(receipts) => {
-            workload.ledger.read_up_to(
+            workload.ledger.record_read_cursors(
                 conversation.id,
                 cursors(receipts),
                 &before,

@@ -37,7 +37,7 @@ pub enum Plan {
 #[derive(Clone, Debug)]
 pub struct Population {
     /// Users that send messages.
-    pub residents: Vec<SimUser>,
+    pub writers: Vec<SimUser>,
     /// Users that receive messages with a client that is independent of the SDK, one per tenant and
     /// region.
     pub watchers: Vec<SimUser>,
@@ -51,10 +51,10 @@ impl Population {
     /// Generates a population for `load` in `world`.
     #[must_use]
     pub fn draw(world: &World, load: &Load, rng: &mut impl Rng) -> Self {
-        let residents = residents(world, load.clients);
+        let writers = writers(world, load.clients);
         let mut watchers: Vec<SimUser> = Vec::new();
         let mut guests: Vec<SimUser> = Vec::new();
-        for SimUser { tenant, region, .. } in &residents {
+        for SimUser { tenant, region, .. } in &writers {
             let named = |kind: &str| SimUser {
                 user: user(&format!("{kind}-{tenant}-{}", region.0)),
                 tenant: tenant.clone(),
@@ -70,15 +70,15 @@ impl Population {
                 guests.push(named("guest"));
             }
         }
-        let plans = plans(world, load, &residents, rng);
-        Self { residents, watchers, guests, plans }
+        let plans = plans(world, load, &writers, rng);
+        Self { writers, watchers, guests, plans }
     }
 }
 
 /// Creates `clients` users per region, assigned round-robin to the tenants whose zone includes the
 /// region.
-fn residents(world: &World, clients: u16) -> Vec<SimUser> {
-    let mut residents = Vec::new();
+fn writers(world: &World, clients: u16) -> Vec<SimUser> {
+    let mut writers = Vec::new();
     for region in &world.regions {
         let local = world.tenants.iter().filter(|tenant| {
             world.zone(tenant.zone).is_some_and(|zone| zone.regions.contains(&region.id))
@@ -88,13 +88,13 @@ fn residents(world: &World, clients: u16) -> Vec<SimUser> {
         let count = usize::from(clients).max(local.len());
         for (n, tenant) in local.iter().cycle().take(count.min(count * local.len())).enumerate() {
             let user = user(&format!("{}-{}", region.name, n + 1));
-            residents.push(SimUser { user, tenant: (*tenant).clone(), region: region.id });
+            writers.push(SimUser { user, tenant: (*tenant).clone(), region: region.id });
         }
     }
-    residents
+    writers
 }
 
-fn plans(world: &World, load: &Load, residents: &[SimUser], rng: &mut impl Rng) -> Vec<Plan> {
+fn plans(world: &World, load: &Load, writers: &[SimUser], rng: &mut impl Rng) -> Vec<Plan> {
     let mut plans = Vec::new();
     for n in 0..usize::from(load.groups) {
         let tenant = &world.tenants[n % world.tenants.len()];
@@ -119,7 +119,7 @@ fn plans(world: &World, load: &Load, residents: &[SimUser], rng: &mut impl Rng) 
     for n in 0..usize::from(load.directs) {
         let tenant = &world.tenants[n % world.tenants.len()].id;
         let of_tenant: Vec<&SimUser> =
-            residents.iter().filter(|resident| resident.tenant == *tenant).collect();
+            writers.iter().filter(|writer| writer.tenant == *tenant).collect();
         let Some(a) = of_tenant.choose(rng) else { continue };
         let far: Vec<&&SimUser> = of_tenant.iter().filter(|b| b.region != a.region).collect();
         let near: Vec<&&SimUser> = of_tenant.iter().filter(|b| b.user != a.user).collect();

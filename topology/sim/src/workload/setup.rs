@@ -1,10 +1,8 @@
 //! Creates the conversations before the load starts, over HTTP at each creator's nearest edge.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
 use anyhow::Context as _;
-use client::Http;
 use parking_lot::Mutex;
 use wire::change::PostPolicy;
 use wire::client::http::{ChangeSettings, CreateGroup};
@@ -20,9 +18,9 @@ pub struct Created {
 }
 
 impl Created {
-    fn add(&self, made: anyhow::Result<SimConversation>) {
+    fn add(&self, result: anyhow::Result<SimConversation>) {
         let mut inner = self.inner.lock();
-        match made {
+        match result {
             Ok(conversation) => inner.0.push(conversation),
             Err(error) => inner.1.push(format!("{error:#}")),
         }
@@ -30,7 +28,7 @@ impl Created {
 
     /// Returns the conversations created so far, sorted by ID, and the errors.
     #[must_use]
-    pub fn so_far(&self) -> (Vec<SimConversation>, Vec<String>) {
+    pub fn snapshot(&self) -> (Vec<SimConversation>, Vec<String>) {
         let (mut conversations, errors) = self.inner.lock().clone();
         conversations.sort_by_key(|conversation| conversation.id);
         conversations.dedup_by_key(|conversation| conversation.id);
@@ -48,62 +46,59 @@ impl Created {
 /// Returns the planned conversations whose creator is in `region`, each with that creator.
 #[must_use]
 pub fn planned_in(population: &Population, region: RegionId) -> Vec<(UserId, Plan)> {
-    let maker = |plan: &Plan| match plan {
+    let creator = |plan: &Plan| match plan {
         Plan::Group { tenant, home, .. } => {
-            let of_tenant =
-                || population.residents.iter().filter(|resident| resident.tenant == *tenant);
+            let of_tenant = || population.writers.iter().filter(|writer| writer.tenant == *tenant);
             of_tenant()
-                .find(|resident| resident.region == *home)
+                .find(|writer| writer.region == *home)
                 .or_else(|| of_tenant().next())
                 .cloned()
         }
         Plan::Direct { a, .. } => {
-            population.residents.iter().find(|resident| resident.user == *a).cloned()
+            population.writers.iter().find(|writer| writer.user == *a).cloned()
         }
     };
     let local = population.plans.iter().filter_map(|plan| {
-        let maker = maker(plan)?;
-        (maker.region == region).then(|| (maker.user, plan.clone()))
+        let creator = creator(plan)?;
+        (creator.region == region).then(|| (creator.user, plan.clone()))
     });
     local.collect()
 }
 
-/// Creates one conversation and records the result in `made`.
-pub async fn make(
+/// Creates one conversation and records the result in `created`.
+pub async fn create(
     workload: Workload,
     population: Arc<Population>,
-    maker: UserId,
+    creator: UserId,
     plan: Plan,
     seed: u64,
-    made: Created,
+    created: Created,
 ) {
-    made.add(one(&workload, &population, &maker, plan, seed).await);
+    created.add(create_one(&workload, &population, &creator, plan, seed).await);
 }
 
-async fn one(
+async fn create_one(
     workload: &Workload,
     population: &Population,
-    maker: &UserId,
+    creator: &UserId,
     plan: Plan,
     seed: u64,
 ) -> anyhow::Result<SimConversation> {
-    let http = |tenant: &TenantId| {
-        Http::new(&workload.options(tenant, maker, &Arc::new(AtomicUsize::new(0)), seed))
-    };
+    let http = |tenant: &TenantId| workload.http(tenant, creator, seed);
     match plan {
         Plan::Group { tenant, name, home, durability, is_channel } => {
             let everyone = population
-                .residents
+                .writers
                 .iter()
                 .chain(&population.watchers)
-                .filter(|one| one.tenant == tenant);
-            let members: Vec<UserId> = everyone.map(|one| one.user.clone()).collect();
+                .filter(|member| member.tenant == tenant);
+            let members: Vec<UserId> = everyone.map(|member| member.user.clone()).collect();
             let request = CreateGroup {
                 name: name.clone(),
                 kind: is_channel.then_some(wire::ConversationKind::Channel),
                 members: members
                     .iter()
-                    .filter(|member| *member != maker)
+                    .filter(|member| *member != creator)
                     .map(ToString::to_string)
                     .collect(),
                 home_region: Some(workload.world.region_name(home)),
@@ -122,7 +117,7 @@ async fn one(
                 id: group.conversation_id,
                 tenant,
                 members,
-                owner: maker.clone(),
+                owner: creator.clone(),
                 is_group: true,
             })
         }
@@ -134,7 +129,7 @@ async fn one(
                 id: direct.conversation_id,
                 tenant,
                 members: vec![a, b],
-                owner: maker.clone(),
+                owner: creator.clone(),
                 is_group: false,
             })
         }

@@ -5,11 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use client::Http;
 use futures_util::{SinkExt as _, StreamExt as _};
 use net::{Net as _, Stream};
 use rand::rngs::SmallRng;
@@ -69,7 +67,7 @@ impl Watcher {
             conversations.map(|conversation| (conversation.id, Vec::new())).collect();
         let name = who.user.to_string();
         for conversation in seen.keys() {
-            workload.ledger.watches(&name, *conversation);
+            workload.ledger.require_all_messages(&name, *conversation);
         }
         let rng = SmallRng::seed_from_u64(seed);
         Self { workload, who, name, is_guest: false, rng, seen, users, ticket: None }
@@ -100,7 +98,7 @@ impl Watcher {
             let why = match timeout(DIAL_TIMEOUT, self.dial(&url)).await {
                 Ok(Ok((socket, ticket))) => {
                     let Err(why) = self.watch(&url, socket, ticket).await;
-                    self.workload.ledger.reconnecting(
+                    self.workload.ledger.record_disconnect(
                         &self.name,
                         self.who.region,
                         &format!("{why:#}"),
@@ -150,7 +148,7 @@ impl Watcher {
         self.sync(&mut socket, &session, last).await?;
         if !self.users.is_empty() {
             let users = self.users.iter().map(String::as_str);
-            self.workload.ledger.watches_presence(&self.name, users);
+            self.workload.ledger.record_presence_subscription(&self.name, users);
             let wanted = serde_json::json!({ "user_ids": self.users });
             send_frame(&mut socket, "presence.watch", wanted).await?;
         }
@@ -160,11 +158,11 @@ impl Watcher {
             tokio::select! {
                 frame = frame(&mut socket) => {
                     last_frame = Instant::now();
-                    self.take(frame?, &mut session)?;
+                    self.handle_frame(frame?, &mut session)?;
                 }
                 _ = ping.tick() => {
                     if last_frame.elapsed() > 3 * PING_INTERVAL {
-                        bail!("silent for {} s", last_frame.elapsed().as_secs());
+                        bail!("no frame received for {} s", last_frame.elapsed().as_secs());
                     }
                     send_frame(&mut socket, "ping", serde_json::json!({})).await?;
                     if session.is_answered && !session.missing.is_empty() {
@@ -184,21 +182,20 @@ impl Watcher {
     /// is not older than what the session has received. Skips single-region conversations, whose
     /// messages may have been lost since.
     fn check_latest_page(&mut self, url: &str) {
-        let lasting = self.seen.iter().filter(|(id, seen)| {
+        let multi_region = self.seen.iter().filter(|(id, seen)| {
             id.shard.durability == Durability::MultiRegion && !seen.is_empty()
         });
-        let Some((&id, seen)) = lasting.choose(&mut self.rng) else { return };
-        let (seen, turn) = (seen.len() as u64, Arc::default());
-        let options =
-            self.workload.options(&self.who.tenant, &self.who.user, &turn, self.rng.random());
-        let http = Http::new(&options).at(client::fixed(vec![url.to_owned()]));
+        let Some((&id, seen)) = multi_region.choose(&mut self.rng) else { return };
+        let seen = seen.len() as u64;
+        let http = self.workload.http(&self.who.tenant, &self.who.user, self.rng.random());
+        let http = http.at(client::fixed(vec![url.to_owned()]));
         let (workload, name) = (self.workload.clone(), self.name.clone());
         tokio::spawn(async move {
             let Ok(page) = http.history(id, None, None, PAGE).await else { return };
             let last = page.messages.last().map_or(0, |message| message.seq);
             if last < seen {
-                let what = format!("{name} has seen seq {seen} of {id}, and a page ends at {last}");
-                workload.ledger.broken("seen-before", workload.now_ms(), what);
+                let what = format!("{name} received seq {seen} of {id}, but a page ends at {last}");
+                workload.ledger.record_violation("seen-before", workload.now_ms(), what);
             }
         });
     }
@@ -228,7 +225,11 @@ impl Watcher {
         }
     }
 
-    fn take(&mut self, frame: Envelope<Value>, session: &mut Session) -> anyhow::Result<()> {
+    fn handle_frame(
+        &mut self,
+        frame: Envelope<Value>,
+        session: &mut Session,
+    ) -> anyhow::Result<()> {
         match frame.kind.as_str() {
             "message.new" => {
                 let id: ConversationId = frame.conversation_id.unwrap_or_default().parse()?;
@@ -241,8 +242,8 @@ impl Watcher {
                     // The sync has already delivered some of these messages.
                     for message in &early {
                         let is_new = self
-                            .known(conversation, message.seq)
-                            .is_none_or(|known| known < message.epoch);
+                            .known_epoch(conversation, message.seq)
+                            .is_none_or(|known_epoch| known_epoch < message.epoch);
                         if is_new && message.epoch >= self.last_epoch(conversation) {
                             self.message(conversation, message, session);
                         }
@@ -252,7 +253,7 @@ impl Watcher {
             "presence" => {
                 let PresencePayload { user_id, state, .. } = serde_json::from_value(frame.payload)?;
                 let now_ms = self.workload.now_ms();
-                self.workload.ledger.sees(&self.name, &user_id, state, now_ms);
+                self.workload.ledger.record_presence_update(&self.name, &user_id, state, now_ms);
             }
             // The next ping interval sends a sync instead.
             "error" if frame.payload["code"] == "resume_invalid" => session.is_answered = true,
@@ -263,7 +264,7 @@ impl Watcher {
     }
 
     /// Returns the epoch of the message received at `seq`.
-    fn known(&self, conversation: ConversationId, seq: u64) -> Option<u64> {
+    fn known_epoch(&self, conversation: ConversationId, seq: u64) -> Option<u64> {
         let at = usize::try_from(seq.checked_sub(1)?).ok()?;
         self.seen.get(&conversation)?.get(at).copied()
     }
@@ -280,21 +281,21 @@ impl Watcher {
     ) {
         let now_ms = self.workload.now_ms();
         if self.is_guest {
-            return self.workload.ledger.shown_to_guest(
+            return self.workload.ledger.record_guest_delivery(
                 &self.who.user,
                 conversation,
                 message,
                 now_ms,
             );
         }
-        let known = self.known(conversation, message.seq);
+        let known_epoch = self.known_epoch(conversation, message.seq);
         let Some(seen) = self.seen.get_mut(&conversation) else { return };
         let next = seen.len() as u64 + 1;
         let is_missing = session.missing.contains(&conversation);
         let forks = conversation.shard.durability == Durability::Region;
-        match known {
+        match known_epoch {
             // A newer message has replaced the one lost in a failover, and all that followed it.
-            Some(known) if forks && message.epoch > known => {
+            Some(known_epoch) if forks && message.epoch > known_epoch => {
                 seen.truncate(usize::try_from(message.seq - 1).unwrap_or(usize::MAX));
             }
             Some(_) if is_missing => return,
@@ -304,16 +305,16 @@ impl Watcher {
                 return session.early.entry(conversation).or_default().push(message.clone());
             }
             _ => {
-                let what = if message.seq > next { "skips to" } else { "goes back to" };
+                let what = if message.seq > next { "skipped to" } else { "went back to" };
                 let what = format!(
-                    "a session of {} {what} seq {} in {conversation}: {next} is next",
+                    "a session of {} {what} seq {} in {conversation}, expected {next}",
                     self.name, message.seq
                 );
-                return self.workload.ledger.broken("session-order", now_ms, what);
+                return self.workload.ledger.record_violation("session-order", now_ms, what);
             }
         }
         seen.push(message.epoch);
-        self.workload.ledger.shown(&self.name, conversation, message, now_ms);
+        self.workload.ledger.record_delivery(&self.name, conversation, message, now_ms);
     }
 }
 

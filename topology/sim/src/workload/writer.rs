@@ -31,14 +31,14 @@ pub struct Writer {
     workload: Workload,
     who: SimUser,
     conversations: Vec<SimConversation>,
-    pace: SendRate,
+    rate: SendRate,
     rng: SmallRng,
-    turn: Arc<AtomicUsize>,
+    rotation: Arc<AtomicUsize>,
     sent_count: u64,
     /// Unacknowledged messages in send order.
     unacked: VecDeque<OutgoingMessage>,
     /// Acknowledged messages, each with the time at which to resend it.
-    again: VecDeque<(Instant, OutgoingMessage)>,
+    resends: VecDeque<(Instant, OutgoingMessage)>,
     seen: BTreeMap<ConversationId, u64>,
     presence: PresenceSchedule,
 }
@@ -66,8 +66,8 @@ impl PresenceSchedule {
         ];
         self.now =
             *presence.choose(&mut self.rng).expect("the list of presence choices is not empty");
-        let lasts = Duration::from_millis(self.rng.random_range(500..6_000));
-        self.next = Some(Instant::now() + lasts);
+        let duration = Duration::from_millis(self.rng.random_range(500..6_000));
+        self.next = Some(Instant::now() + duration);
     }
 
     fn seen(&self) -> PresenceState {
@@ -122,7 +122,7 @@ impl Writer {
         workload: Workload,
         who: SimUser,
         conversations: &[SimConversation],
-        pace: SendRate,
+        rate: SendRate,
         seed: u64,
     ) -> Self {
         let conversations: Vec<SimConversation> = conversations
@@ -131,7 +131,7 @@ impl Writer {
             .cloned()
             .collect();
         for conversation in &conversations {
-            workload.ledger.watches(who.user.as_str(), conversation.id);
+            workload.ledger.require_all_messages(who.user.as_str(), conversation.id);
         }
         let seen = conversations.iter().map(|conversation| (conversation.id, 0)).collect();
         let (rng, presence) = (SmallRng::seed_from_u64(seed), PresenceSchedule::new(seed));
@@ -139,12 +139,12 @@ impl Writer {
             workload,
             who,
             conversations,
-            pace,
+            rate,
             rng,
-            turn: Arc::default(),
+            rotation: Arc::default(),
             sent_count: 0,
             unacked: VecDeque::new(),
-            again: VecDeque::new(),
+            resends: VecDeque::new(),
             seen,
             presence,
         }
@@ -156,16 +156,16 @@ impl Writer {
             let options = self.workload.options(
                 &self.who.tenant,
                 &self.who.user,
-                &self.turn,
+                &self.rotation,
                 self.rng.random(),
             );
             let (client, events) = Client::connect(options);
-            let end = self.live(&client, events).await;
+            let end = self.run_connection(&client, events).await;
             client.close().await;
             match end {
                 ConnectionEnd::Done => return,
                 ConnectionEnd::Flapped => {
-                    self.turn.fetch_add(1, Ordering::Relaxed);
+                    self.rotation.fetch_add(1, Ordering::Relaxed);
                     let away = Duration::from_millis(self.rng.random_range(50..1_500));
                     sleep(away).await;
                 }
@@ -173,7 +173,7 @@ impl Writer {
         }
     }
 
-    async fn live(&mut self, client: &Client, mut events: Events) -> ConnectionEnd {
+    async fn run_connection(&mut self, client: &Client, mut events: Events) -> ConnectionEnd {
         for (conversation, seen) in &self.seen {
             // This cannot fail, because the client is new and stays open until this function
             // returns.
@@ -182,41 +182,41 @@ impl Writer {
             client.read(*conversation, seen / 2);
         }
         self.publish_presence(client);
-        let mut answers = FuturesUnordered::new();
+        let mut pending_acks = FuturesUnordered::new();
         for outgoing in self.unacked.clone() {
-            answers.extend(enqueue(client, outgoing));
+            pending_acks.extend(enqueue(client, outgoing));
         }
         let mut phase = self.workload.phase.clone();
         let mut flap = self.workload.flap.clone();
-        let mut next = Instant::now() + self.pause();
-        let mut leave = self.leave_at(*flap.borrow_and_update());
+        let mut next = Instant::now() + self.send_interval();
+        let mut disconnect_at = self.next_disconnect(*flap.borrow_and_update());
         loop {
             let is_loading = *phase.borrow_and_update() == Phase::Load;
-            let again = self.again.front().map(|(at, _)| *at);
+            let resend_at = self.resends.front().map(|(at, _)| *at);
             tokio::select! {
                 event = events.next() => match event {
                     Some(event) => self.event(event, client),
                     None => return ConnectionEnd::Done,
                 },
-                Some((outgoing, answer)) = answers.next() => self.answered(outgoing, answer),
+                Some((outgoing, result)) = pending_acks.next() => self.handle_result(outgoing, result),
                 () = sleep_until(next), if is_loading => {
-                    next = Instant::now() + self.pause();
+                    next = Instant::now() + self.send_interval();
                     if self.unacked.len() < UNACKED_MAX {
-                        answers.extend(self.send_next(client));
+                        pending_acks.extend(self.send_next(client));
                     }
                 }
-                () = sleep_until(again.unwrap_or(next)), if again.is_some() => {
-                    let outgoing = self.again.pop_front().map(|(_, outgoing)| outgoing);
-                    answers.extend(outgoing.and_then(|outgoing| enqueue(client, outgoing)));
+                () = sleep_until(resend_at.unwrap_or(next)), if resend_at.is_some() => {
+                    let outgoing = self.resends.pop_front().map(|(_, outgoing)| outgoing);
+                    pending_acks.extend(outgoing.and_then(|outgoing| enqueue(client, outgoing)));
                 }
                 () = sleep_until(self.presence.next.unwrap_or_else(Instant::now)), if is_loading => {
                     self.presence.change();
                     self.publish_presence(client);
                 }
-                () = sleep_until(leave.unwrap_or(next)), if leave.is_some() => return ConnectionEnd::Flapped,
+                () = sleep_until(disconnect_at.unwrap_or(next)), if disconnect_at.is_some() => return ConnectionEnd::Flapped,
                 changed = flap.changed() => {
                     if changed.is_err() { return ConnectionEnd::Done; }
-                    leave = self.leave_at(*flap.borrow_and_update());
+                    disconnect_at = self.next_disconnect(*flap.borrow_and_update());
                 }
                 changed = phase.changed() => if changed.is_err() { return ConnectionEnd::Done; },
             }
@@ -226,10 +226,10 @@ impl Writer {
     fn publish_presence(&self, client: &Client) {
         client.set_presence(self.presence.now);
         let Self { workload, who, .. } = self;
-        workload.ledger.is_present(who.user.as_str(), self.presence.seen(), workload.now_ms());
+        workload.ledger.record_presence(who.user.as_str(), self.presence.seen(), workload.now_ms());
     }
 
-    fn leave_at(&mut self, every_ms: Option<u64>) -> Option<Instant> {
+    fn next_disconnect(&mut self, every_ms: Option<u64>) -> Option<Instant> {
         let every_ms = every_ms?.max(2);
         Some(
             Instant::now()
@@ -239,9 +239,9 @@ impl Writer {
 
     /// Returns the delay until the next send, which is exponentially distributed at the writer's
     /// rate.
-    fn pause(&mut self) -> Duration {
+    fn send_interval(&mut self) -> Duration {
         let drawn: f64 = self.rng.random_range(0.001..1.0);
-        let seconds = -drawn.ln() / self.pace.messages_per_s.max(0.001);
+        let seconds = -drawn.ln() / self.rate.messages_per_s.max(0.001);
         Duration::from_secs_f64(seconds.min(3_600.0))
     }
 
@@ -250,13 +250,13 @@ impl Writer {
         self.sent_count += 1;
         let marker = marker(&self.workload.world, &self.who.tenant);
         let mut body = format!("{marker} {} says {}", self.who.user, self.sent_count);
-        let room = usize::from(self.pace.body_bytes).saturating_sub(body.len());
+        let room = usize::from(self.rate.body_bytes).saturating_sub(body.len());
         body.extend(std::iter::repeat_n('.', room));
         let outgoing = OutgoingMessage { conversation, id: client.new_message_id(), body };
-        let answer = enqueue(client, outgoing.clone())?;
+        let pending = enqueue(client, outgoing.clone())?;
         let Self { workload, who, .. } = self;
         let lane = lane(&outgoing.conversation, who);
-        workload.ledger.sending(
+        workload.ledger.record_send(
             (lane, who.region),
             outgoing.conversation,
             &who.user,
@@ -265,32 +265,32 @@ impl Writer {
             workload.now_ms(),
         );
         self.unacked.push_back(outgoing);
-        Some(answer)
+        Some(pending)
     }
 
-    fn answered(&mut self, outgoing: OutgoingMessage, answer: Result<Ack, SendError>) {
+    fn handle_result(&mut self, outgoing: OutgoingMessage, result: Result<Ack, SendError>) {
         let Self { workload, who, .. } = self;
-        match answer {
+        match result {
             Ok(ack) => {
-                workload.ledger.acked(
+                workload.ledger.record_ack(
                     outgoing.conversation,
                     &who.user,
                     &outgoing.id,
                     &ack,
                     workload.now_ms(),
                 );
-                let was_owed = self.unacked.iter().any(|unacked| unacked.id == outgoing.id);
+                let is_first_ack = self.unacked.iter().any(|unacked| unacked.id == outgoing.id);
                 self.unacked.retain(|unacked| unacked.id != outgoing.id);
-                if was_owed && self.rng.random::<f64>() < self.pace.resend {
+                if is_first_ack && self.rng.random::<f64>() < self.rate.resend {
                     let later =
                         Instant::now() + Duration::from_millis(self.rng.random_range(200..9_000));
-                    let at = self.again.partition_point(|(at, _)| *at <= later);
-                    self.again.insert(at, (later, outgoing));
+                    let at = self.resends.partition_point(|(at, _)| *at <= later);
+                    self.resends.insert(at, (later, outgoing));
                 }
             }
             Err(SendError::Refused { code, message }) => {
                 let why = format!("{code}: {message}");
-                workload.ledger.refused(
+                workload.ledger.record_rejection(
                     outgoing.conversation,
                     &who.user,
                     &outgoing.id,
@@ -311,7 +311,7 @@ impl Writer {
                 if let Some(seen) = self.seen.get_mut(&conversation) {
                     *seen = message.seq.max(*seen);
                     client.read(conversation, message.seq);
-                    workload.ledger.shown(
+                    workload.ledger.record_delivery(
                         who.user.as_str(),
                         conversation,
                         &message,
@@ -320,10 +320,10 @@ impl Writer {
                 }
             }
             Event::Disconnected { why } => {
-                workload.ledger.reconnecting(who.user.as_str(), who.region, &why)
+                workload.ledger.record_disconnect(who.user.as_str(), who.region, &why)
             }
             Event::Closed { why } => {
-                workload.ledger.broken(
+                workload.ledger.record_violation(
                     "shut-out",
                     workload.now_ms(),
                     format!("{}: {why}", who.user),
