@@ -118,6 +118,7 @@ pub enum ErrorCode {
 /// Encodes a code by name in binary formats. A code from a newer version is decoded as
 /// [`ErrorCode::Internal`].
 pub(crate) mod by_name {
+    use serde::de::value::StrDeserializer;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     use super::ErrorCode;
@@ -128,40 +129,12 @@ pub(crate) mod by_name {
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<ErrorCode, D::Error> {
         let name = <&'de str>::deserialize(from)?;
-        let known = ErrorCode::ALL.into_iter().find(|code| code.as_str() == name);
+        let known = ErrorCode::deserialize(StrDeserializer::<D::Error>::new(name));
         Ok(known.unwrap_or(ErrorCode::Internal))
     }
 }
 
 impl ErrorCode {
-    const ALL: [Self; 25] = [
-        Self::BadFrame,
-        Self::UnknownType,
-        Self::TooLarge,
-        Self::Unauthenticated,
-        Self::TokenExpired,
-        Self::Forbidden,
-        Self::NotAMember,
-        Self::Blocked,
-        Self::NotFound,
-        Self::BadRequest,
-        Self::RateLimited,
-        Self::QuotaExceeded,
-        Self::ClientMsgIdReused,
-        Self::InviteExpired,
-        Self::InviteUsedUp,
-        Self::Conflict,
-        Self::ResumeInvalid,
-        Self::CursorExpired,
-        Self::HomeUnavailable,
-        Self::ResidencyDenied,
-        Self::WrongZone,
-        Self::Draining,
-        Self::Overloaded,
-        Self::Internal,
-        Self::Unsupported,
-    ];
-
     /// Returns the name used in the protocol.
     #[must_use]
     pub fn as_str(self) -> &'static str {

@@ -291,6 +291,53 @@ macro_rules! numbered {
 }
 pub(crate) use numbered;
 
+/// Implements [`Numbered`] for an enum with an `Unknown` variant, from a table of its kinds.
+///
+/// Each row is `kind => Variant`, `kind => Variant(value)` or `kind => Variant { a, b; c }`. Fields
+/// are encoded in the order listed, so a row's order must never change. Fields after the semicolon
+/// were added in a later version and are read with [`Reader::optional`].
+macro_rules! kinds {
+    ($type:ident: $(
+        $kind:tt => $variant:ident
+            $(($value:ident))?
+            $({ $($field:ident),+ $(; $($added:ident),+)? })?,
+    )+) => {
+        impl $crate::codec::Numbered for $type {
+            fn pack(&self, out: &mut Vec<u8>) -> $crate::codec::Head {
+                match self {
+                    $(Self::$variant $(($value))? $({ $($field,)+ $($($added,)+)? })? => {
+                        let fields = &($($value,)? $($($field,)+ $($($added,)+)?)?);
+                        $crate::codec::pack($kind, fields, out)
+                    })+
+                    Self::Unknown(unknown) => unknown.pack(out),
+                }
+            }
+
+            fn unpack(
+                kind: u16,
+                fields: &mut $crate::codec::Reader<'_>,
+            ) -> Result<Option<Self>, $crate::codec::CodecError> {
+                Ok(Some(match kind {
+                    $($kind => {
+                        $(let $value = fields.fields()?;)?
+                        $(
+                            $(let $field = fields.fields()?;)+
+                            $($(let $added = fields.optional()?;)+)?
+                        )?
+                        Self::$variant $(($value))? $({ $($field,)+ $($($added,)+)? })?
+                    })+
+                    _ => return Ok(None),
+                }))
+            }
+
+            fn unknown(unknown: $crate::codec::Unknown) -> Self {
+                Self::Unknown(unknown)
+            }
+        }
+    };
+}
+pub(crate) use kinds;
+
 pub(crate) fn serialize_numbered<T: Numbered, S: Serializer>(
     form: &T,
     to: S,

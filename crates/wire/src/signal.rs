@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, numbered, pack};
+use crate::codec::{Unknown, kinds, numbered};
 use crate::ids::{ConversationId, UserId};
 
 /// An ephemeral signal in a conversation.
@@ -27,29 +27,10 @@ pub enum Signal {
     Unknown(Unknown),
 }
 
-impl Numbered for Signal {
-    fn pack(&self, out: &mut Vec<u8>) -> Head {
-        match self {
-            Self::Typing { active } => pack(1, active, out),
-            Self::Receipt { read, seq, private } => pack(100, &(read, seq, private), out),
-            Self::Unknown(unknown) => unknown.pack(out),
-        }
-    }
-
-    fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
-        Ok(Some(match kind {
-            1 => Self::Typing { active: fields.fields()? },
-            100 => {
-                let (read, seq, private) = fields.fields()?;
-                Self::Receipt { read, seq, private }
-            }
-            _ => return Ok(None),
-        }))
-    }
-
-    fn unknown(unknown: Unknown) -> Self {
-        Self::Unknown(unknown)
-    }
+kinds! {
+    Signal:
+    1 => Typing { active },
+    100 => Receipt { read, seq, private },
 }
 
 numbered!(Signal);

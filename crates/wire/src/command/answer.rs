@@ -6,7 +6,7 @@ use smol_str::SmolStr;
 
 use crate::change::{Home, Recorded, Role, Setting, Stored, StreamPosition};
 use crate::code::ErrorCode;
-use crate::codec::{self, CodecError, Head, Numbered, Reader, Unknown, numbered, pack};
+use crate::codec::{self, Unknown, kinds, numbered};
 use crate::ids::{ConversationId, Durability, Epoch, RegionId, UserId};
 use crate::receipt::MemberReceipts;
 
@@ -298,89 +298,26 @@ pub enum Answer {
     Unknown(Unknown),
 }
 
-impl Numbered for Answer {
-    fn pack(&self, out: &mut Vec<u8>) -> Head {
-        match self {
-            Self::Ack(ack) => pack(1, ack, out),
-            Self::View { view, created } => pack(2, &(view, created), out),
-            Self::History { messages, head_seq, head_ver, has_more, notes } => {
-                pack(3, &(messages, head_seq, head_ver, has_more, notes), out)
-            }
-            Self::Changes { changes, head_ver } => pack(4, &(changes, head_ver), out),
-            Self::Inbox { lines, next, head_ver } => pack(5, &(lines, next, head_ver), out),
-            Self::Noted => pack(6, &(), out),
-            Self::Watching { head_ver, head_seq, members, head_epoch, pair, head_ts_ms } => {
-                pack(7, &(head_ver, head_seq, members, head_epoch, pair, head_ts_ms), out)
-            }
-            Self::Moving(home) => pack(8, home, out),
-            Self::TransferAccepted { everywhere } => pack(9, everywhere, out),
-            Self::Recent { lines, next } => pack(16, &(lines, next), out),
-            Self::ConversationCount(count) => pack(17, count, out),
-            Self::Receipts { members, read_count } => pack(100, &(members, read_count), out),
-            Self::Invited { expires_at_ms } => pack(110, expires_at_ms, out),
-            Self::Person(person) => pack(120, person, out),
-            Self::Blocked { since } => pack(121, since, out),
-            Self::Configured(settings) => pack(122, settings, out),
-            Self::People(users) => pack(123, users, out),
-            Self::Entries { entries, has_more } => pack(200, &(entries, has_more), out),
-            Self::Unknown(unknown) => unknown.pack(out),
-        }
-    }
-
-    fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
-        Ok(Some(match kind {
-            1 => Self::Ack(fields.fields()?),
-            2 => {
-                let (view, created) = fields.fields()?;
-                Self::View { view, created }
-            }
-            3 => {
-                let (messages, head_seq, head_ver, has_more) = fields.fields()?;
-                let notes = fields.optional()?;
-                Self::History { messages, head_seq, head_ver, has_more, notes }
-            }
-            4 => {
-                let (changes, head_ver) = fields.fields()?;
-                Self::Changes { changes, head_ver }
-            }
-            5 => {
-                let (lines, next, head_ver) = fields.fields()?;
-                Self::Inbox { lines, next, head_ver }
-            }
-            6 => Self::Noted,
-            7 => {
-                let (head_ver, head_seq, members) = fields.fields()?;
-                let (head_epoch, pair, head_ts_ms) =
-                    (fields.optional()?, fields.optional()?, fields.optional()?);
-                Self::Watching { head_ver, head_seq, members, head_epoch, pair, head_ts_ms }
-            }
-            8 => Self::Moving(fields.fields()?),
-            9 => Self::TransferAccepted { everywhere: fields.fields()? },
-            16 => {
-                let (lines, next) = fields.fields()?;
-                Self::Recent { lines, next }
-            }
-            17 => Self::ConversationCount(fields.fields()?),
-            100 => {
-                let (members, read_count) = fields.fields()?;
-                Self::Receipts { members, read_count }
-            }
-            110 => Self::Invited { expires_at_ms: fields.fields()? },
-            120 => Self::Person(fields.fields()?),
-            121 => Self::Blocked { since: fields.fields()? },
-            122 => Self::Configured(fields.fields()?),
-            123 => Self::People(fields.fields()?),
-            200 => {
-                let (entries, has_more) = fields.fields()?;
-                Self::Entries { entries, has_more }
-            }
-            _ => return Ok(None),
-        }))
-    }
-
-    fn unknown(unknown: Unknown) -> Self {
-        Self::Unknown(unknown)
-    }
+kinds! {
+    Answer:
+    1 => Ack(ack),
+    2 => View { view, created },
+    3 => History { messages, head_seq, head_ver, has_more; notes },
+    4 => Changes { changes, head_ver },
+    5 => Inbox { lines, next, head_ver },
+    6 => Noted,
+    7 => Watching { head_ver, head_seq, members; head_epoch, pair, head_ts_ms },
+    8 => Moving(home),
+    9 => TransferAccepted { everywhere },
+    16 => Recent { lines, next },
+    17 => ConversationCount(count),
+    100 => Receipts { members, read_count },
+    110 => Invited { expires_at_ms },
+    120 => Person(person),
+    121 => Blocked { since },
+    122 => Configured(settings),
+    123 => People(users),
+    200 => Entries { entries, has_more },
 }
 
 numbered!(Answer);

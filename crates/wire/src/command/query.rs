@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, numbered, pack};
+use crate::codec::{Unknown, kinds, numbered};
 use crate::ids::{ConversationId, UserId};
 
 /// A read request.
@@ -111,70 +111,19 @@ pub struct InboxCursor {
 
 crate::record!(InboxCursor);
 
-impl Numbered for Query {
-    fn pack(&self, out: &mut Vec<u8>) -> Head {
-        match self {
-            Self::History { before, after, limit, notes } => {
-                pack(1, &(before, after, limit, notes), out)
-            }
-            Self::Changes { after_ver, limit } => pack(2, &(after_ver, limit), out),
-            Self::View { members_after } => pack(3, members_after, out),
-            Self::Inbox { after, limit } => pack(4, &(after, limit), out),
-            Self::Recent { after, limit } => pack(16, &(after, limit), out),
-            Self::ConversationCount => pack(17, &(), out),
-            Self::Receipts { seq } => pack(100, seq, out),
-            Self::Thread { root, before, after, limit } => {
-                pack(110, &(root, before, after, limit), out)
-            }
-            Self::Person { user } => pack(120, user, out),
-            Self::People { begins, limit } => pack(121, &(begins, limit), out),
-            Self::Entries { prefix, after, limit } => pack(200, &(prefix, after, limit), out),
-            Self::Unknown(unknown) => unknown.pack(out),
-        }
-    }
-
-    fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
-        Ok(Some(match kind {
-            1 => {
-                let (before, after, limit) = fields.fields()?;
-                let notes = fields.optional()?;
-                Self::History { before, after, limit, notes }
-            }
-            2 => {
-                let (after_ver, limit) = fields.fields()?;
-                Self::Changes { after_ver, limit }
-            }
-            3 => Self::View { members_after: fields.fields()? },
-            4 => {
-                let (after, limit) = fields.fields()?;
-                Self::Inbox { after, limit }
-            }
-            16 => {
-                let (after, limit) = fields.fields()?;
-                Self::Recent { after, limit }
-            }
-            17 => Self::ConversationCount,
-            100 => Self::Receipts { seq: fields.fields()? },
-            110 => {
-                let (root, before, after, limit) = fields.fields()?;
-                Self::Thread { root, before, after, limit }
-            }
-            120 => Self::Person { user: fields.fields()? },
-            121 => {
-                let (begins, limit) = fields.fields()?;
-                Self::People { begins, limit }
-            }
-            200 => {
-                let (prefix, after, limit) = fields.fields()?;
-                Self::Entries { prefix, after, limit }
-            }
-            _ => return Ok(None),
-        }))
-    }
-
-    fn unknown(unknown: Unknown) -> Self {
-        Self::Unknown(unknown)
-    }
+kinds! {
+    Query:
+    1 => History { before, after, limit; notes },
+    2 => Changes { after_ver, limit },
+    3 => View { members_after },
+    4 => Inbox { after, limit },
+    16 => Recent { after, limit },
+    17 => ConversationCount,
+    100 => Receipts { seq },
+    110 => Thread { root, before, after, limit },
+    120 => Person { user },
+    121 => People { begins, limit },
+    200 => Entries { prefix, after, limit },
 }
 
 numbered!(Query);

@@ -1,7 +1,7 @@
 //! Requests between nodes that are not tied to a conversation.
 
 use super::{UNSUPPORTED, frame};
-use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, pack};
+use crate::codec::{Unknown, kinds};
 use crate::command::Refusal;
 use crate::ids::{ShardId, TenantId, UserId};
 use crate::presence::DevicePresence;
@@ -65,62 +65,15 @@ pub enum NodeReply {
 frame!(NodeRequest);
 frame!(NodeReply);
 
-impl Numbered for NodeRequest {
-    fn pack(&self, out: &mut Vec<u8>) -> Head {
-        match self {
-            Self::Handover { rid, shard } => pack(32, &(rid, shard), out),
-            Self::EndSession { rid, session, user, tenant, ticket, made_ms } => {
-                pack(130, &(rid, session, user, tenant, ticket, made_ms), out)
-            }
-            Self::Unknown(unknown) => unknown.pack(out),
-        }
-    }
-
-    fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
-        Ok(Some(match kind {
-            32 => {
-                let (rid, shard) = fields.fields()?;
-                Self::Handover { rid, shard }
-            }
-            130 => {
-                let (rid, session, user, tenant, ticket, made_ms) = fields.fields()?;
-                Self::EndSession { rid, session, user, tenant, ticket, made_ms }
-            }
-            _ => return Ok(None),
-        }))
-    }
-
-    fn unknown(unknown: Unknown) -> Self {
-        Self::Unknown(unknown)
-    }
+kinds! {
+    NodeRequest:
+    32 => Handover { rid, shard },
+    130 => EndSession { rid, session, user, tenant, ticket, made_ms },
 }
 
-impl Numbered for NodeReply {
-    fn pack(&self, out: &mut Vec<u8>) -> Head {
-        match self {
-            Self::Done { rid, result } => pack(33, &(rid, result), out),
-            Self::SessionEnded { rid, device } => pack(131, &(rid, device), out),
-            Self::Unsupported { kind } => pack(UNSUPPORTED, kind, out),
-            Self::Unknown(unknown) => unknown.pack(out),
-        }
-    }
-
-    fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
-        Ok(Some(match kind {
-            33 => {
-                let (rid, result) = fields.fields()?;
-                Self::Done { rid, result }
-            }
-            131 => {
-                let (rid, device) = fields.fields()?;
-                Self::SessionEnded { rid, device }
-            }
-            UNSUPPORTED => Self::Unsupported { kind: fields.fields()? },
-            _ => return Ok(None),
-        }))
-    }
-
-    fn unknown(unknown: Unknown) -> Self {
-        Self::Unknown(unknown)
-    }
+kinds! {
+    NodeReply:
+    33 => Done { rid, result },
+    131 => SessionEnded { rid, device },
+    UNSUPPORTED => Unsupported { kind },
 }

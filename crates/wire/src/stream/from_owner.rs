@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{UNSUPPORTED, frame};
 use crate::change::Home;
-use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, numbered, pack, write};
+use crate::codec::{Unknown, kinds, numbered, write};
 use crate::command::{Answer, Delivery, Refusal};
 use crate::ids::{ConversationId, NodeId};
 use crate::signal::SignalDelivery;
@@ -73,66 +73,21 @@ numbered!(StreamEnd);
 /// The kind of [`FromOwner::Feed`].
 const FEED: u16 = 17;
 
-impl Numbered for FromOwner {
-    fn pack(&self, out: &mut Vec<u8>) -> Head {
-        match self {
-            Self::Reply { rid, result } => pack(16, &(rid, result), out),
-            Self::Feed { deliveries } => pack(FEED, deliveries, out),
-            Self::Lagged { conversation } => pack(18, conversation, out),
-            Self::End(end) => pack(19, end, out),
-            Self::Moved { rid, conversation, placement } => {
-                pack(20, &(rid, conversation, placement), out)
-            }
-            Self::Signal(signalled) => pack(21, signalled, out),
-            Self::Unsupported { kind } => pack(UNSUPPORTED, kind, out),
-            Self::Unknown(unknown) => unknown.pack(out),
-        }
-    }
-
-    fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
-        Ok(Some(match kind {
-            16 => {
-                let (rid, result) = fields.fields()?;
-                Self::Reply { rid, result }
-            }
-            FEED => Self::Feed { deliveries: fields.fields()? },
-            18 => Self::Lagged { conversation: fields.fields()? },
-            19 => Self::End(fields.fields()?),
-            20 => {
-                let (rid, conversation, placement) = fields.fields()?;
-                Self::Moved { rid, conversation, placement }
-            }
-            21 => Self::Signal(fields.fields()?),
-            UNSUPPORTED => Self::Unsupported { kind: fields.fields()? },
-            _ => return Ok(None),
-        }))
-    }
-
-    fn unknown(unknown: Unknown) -> Self {
-        Self::Unknown(unknown)
-    }
+kinds! {
+    FromOwner:
+    16 => Reply { rid, result },
+    FEED => Feed { deliveries },
+    18 => Lagged { conversation },
+    19 => End(end),
+    20 => Moved { rid, conversation, placement },
+    21 => Signal(signalled),
+    UNSUPPORTED => Unsupported { kind },
 }
 
-impl Numbered for StreamEnd {
-    fn pack(&self, out: &mut Vec<u8>) -> Head {
-        match self {
-            Self::NotOwner { owner } => pack(1, owner, out),
-            Self::Stopping => pack(2, &(), out),
-            Self::Unknown(unknown) => unknown.pack(out),
-        }
-    }
-
-    fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
-        Ok(Some(match kind {
-            1 => Self::NotOwner { owner: fields.fields()? },
-            2 => Self::Stopping,
-            _ => return Ok(None),
-        }))
-    }
-
-    fn unknown(unknown: Unknown) -> Self {
-        Self::Unknown(unknown)
-    }
+kinds! {
+    StreamEnd:
+    1 => NotOwner { owner },
+    2 => Stopping,
 }
 
 /// Assembles a [`FromOwner::Feed`] from deliveries that were encoded once with

@@ -8,7 +8,9 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use super::frame;
-use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, numbered, pack, pack_record};
+use crate::codec::{
+    CodecError, Head, Numbered, Reader, Unknown, kinds, numbered, pack, pack_record,
+};
 use crate::ids::{NodeId, ShardId, ZoneId};
 use crate::version::Features;
 
@@ -120,68 +122,23 @@ frame!(StreamHeader);
 frame!(Notice);
 numbered!(Purpose);
 
-impl Numbered for StreamHeader {
-    fn pack(&self, out: &mut Vec<u8>) -> Head {
-        match self {
-            Self::Control => pack(1, &(), out),
-            Self::Open { purpose, features } => pack(2, &(purpose, features), out),
-            Self::Relay(target) => pack(3, target, out),
-            Self::Relayed(origin) => pack(4, origin, out),
-            Self::Unknown(unknown) => unknown.pack(out),
-        }
-    }
-
-    fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
-        Ok(Some(match kind {
-            1 => Self::Control,
-            2 => {
-                let (purpose, features) = fields.fields()?;
-                Self::Open { purpose, features }
-            }
-            3 => Self::Relay(fields.fields()?),
-            4 => Self::Relayed(fields.fields()?),
-            _ => return Ok(None),
-        }))
-    }
-
-    fn unknown(unknown: Unknown) -> Self {
-        Self::Unknown(unknown)
-    }
+kinds! {
+    StreamHeader:
+    1 => Control,
+    2 => Open { purpose, features },
+    3 => Relay(target),
+    4 => Relayed(origin),
 }
 
-impl Numbered for Purpose {
-    fn pack(&self, out: &mut Vec<u8>) -> Head {
-        match self {
-            Self::Shard(shard) => pack(1, shard, out),
-            Self::Control => pack(2, &(), out),
-            Self::Presence => pack(140, &(), out),
-            Self::Replica => pack(150, &(), out),
-            Self::Feed { shard, owner } => pack(180, &(shard, owner), out),
-            Self::Report => pack(190, &(), out),
-            Self::Service => pack(200, &(), out),
-            Self::Unknown(unknown) => unknown.pack(out),
-        }
-    }
-
-    fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
-        Ok(Some(match kind {
-            1 => Self::Shard(fields.fields()?),
-            2 => Self::Control,
-            140 => Self::Presence,
-            150 => Self::Replica,
-            190 => Self::Report,
-            200 => Self::Service,
-            180 => {
-                let (shard, owner) = fields.fields()?;
-                Self::Feed { shard, owner }
-            }
-            _ => return Ok(None),
-        }))
-    }
-
-    fn unknown(unknown: Unknown) -> Self {
-        Self::Unknown(unknown)
-    }
+kinds! {
+    Purpose:
+    1 => Shard(shard),
+    2 => Control,
+    140 => Presence,
+    150 => Replica,
+    180 => Feed { shard, owner },
+    190 => Report,
+    200 => Service,
 }
 
 impl Numbered for Notice {

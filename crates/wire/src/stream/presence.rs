@@ -4,7 +4,7 @@
 //! therefore takes four bytes, and a late update cannot be attributed to the wrong user.
 
 use super::{UNSUPPORTED, frame};
-use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, pack};
+use crate::codec::{Unknown, kinds};
 use crate::presence::{Presence, Privacy, TenantUser};
 
 /// Maximum number of users in one frame.
@@ -65,54 +65,16 @@ pub enum FromPresenceHub {
 frame!(ToPresenceHub);
 frame!(FromPresenceHub);
 
-impl Numbered for ToPresenceHub {
-    fn pack(&self, out: &mut Vec<u8>) -> Head {
-        match self {
-            Self::Update { users, is_all, privacy } => pack(140, &(users, is_all, privacy), out),
-            Self::Watch { users } => pack(141, users, out),
-            Self::Unwatch { users } => pack(142, users, out),
-            Self::Unsupported { kind } => pack(UNSUPPORTED, kind, out),
-            Self::Unknown(unknown) => unknown.pack(out),
-        }
-    }
-
-    fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
-        Ok(Some(match kind {
-            140 => {
-                let (users, is_all) = fields.fields()?;
-                let privacy = fields.optional()?;
-                Self::Update { users, is_all, privacy }
-            }
-            141 => Self::Watch { users: fields.fields()? },
-            142 => Self::Unwatch { users: fields.fields()? },
-            UNSUPPORTED => Self::Unsupported { kind: fields.fields()? },
-            _ => return Ok(None),
-        }))
-    }
-
-    fn unknown(unknown: Unknown) -> Self {
-        Self::Unknown(unknown)
-    }
+kinds! {
+    ToPresenceHub:
+    140 => Update { users, is_all; privacy },
+    141 => Watch { users },
+    142 => Unwatch { users },
+    UNSUPPORTED => Unsupported { kind },
 }
 
-impl Numbered for FromPresenceHub {
-    fn pack(&self, out: &mut Vec<u8>) -> Head {
-        match self {
-            Self::Changed { users, privacy } => pack(143, &(users, privacy), out),
-            Self::Unsupported { kind } => pack(UNSUPPORTED, kind, out),
-            Self::Unknown(unknown) => unknown.pack(out),
-        }
-    }
-
-    fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
-        Ok(Some(match kind {
-            143 => Self::Changed { users: fields.fields()?, privacy: fields.optional()? },
-            UNSUPPORTED => Self::Unsupported { kind: fields.fields()? },
-            _ => return Ok(None),
-        }))
-    }
-
-    fn unknown(unknown: Unknown) -> Self {
-        Self::Unknown(unknown)
-    }
+kinds! {
+    FromPresenceHub:
+    143 => Changed { users; privacy },
+    UNSUPPORTED => Unsupported { kind },
 }

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{UNSUPPORTED, frame};
-use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, pack};
+use crate::codec::{Unknown, kinds};
 use crate::command::{Actor, Query};
 use crate::ids::{ConversationId, Epoch};
 
@@ -49,29 +49,8 @@ pub struct AsOf {
 crate::record!(AsOf);
 frame!(ToReplica);
 
-impl Numbered for ToReplica {
-    fn pack(&self, out: &mut Vec<u8>) -> Head {
-        match self {
-            Self::Read { rid, reader, conversation, query, as_of } => {
-                pack(150, &(rid, reader, conversation, query, as_of), out)
-            }
-            Self::Unsupported { kind } => pack(UNSUPPORTED, kind, out),
-            Self::Unknown(unknown) => unknown.pack(out),
-        }
-    }
-
-    fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
-        Ok(Some(match kind {
-            150 => {
-                let (rid, reader, conversation, query, as_of) = fields.fields()?;
-                Self::Read { rid, reader, conversation, query, as_of }
-            }
-            UNSUPPORTED => Self::Unsupported { kind: fields.fields()? },
-            _ => return Ok(None),
-        }))
-    }
-
-    fn unknown(unknown: Unknown) -> Self {
-        Self::Unknown(unknown)
-    }
+kinds! {
+    ToReplica:
+    150 => Read { rid, reader, conversation, query, as_of },
+    UNSUPPORTED => Unsupported { kind },
 }

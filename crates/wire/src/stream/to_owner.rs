@@ -1,7 +1,7 @@
 //! Frames sent to the owner of a shard.
 
 use super::{UNSUPPORTED, frame};
-use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, pack};
+use crate::codec::{Unknown, kinds};
 use crate::command::{Actor, Command, Query};
 use crate::ids::{ConversationId, Epoch, UserId};
 use crate::signal::Signal;
@@ -83,53 +83,12 @@ impl ToOwner {
     }
 }
 
-impl Numbered for ToOwner {
-    fn pack(&self, out: &mut Vec<u8>) -> Head {
-        match self {
-            Self::Command { rid, actor, conversation, command } => {
-                pack(1, &(rid, actor, conversation, command), out)
-            }
-            Self::Query { rid, actor, conversation, query } => {
-                pack(2, &(rid, actor, conversation, query), out)
-            }
-            Self::Watch { rid, conversation, after_ver, users, after_epoch, relayed } => {
-                pack(3, &(rid, conversation, after_ver, users, after_epoch, relayed), out)
-            }
-            Self::Unwatch { conversation } => pack(4, conversation, out),
-            Self::Signal { actor, conversation, signal } => {
-                pack(5, &(actor, conversation, signal), out)
-            }
-            Self::Unsupported { kind } => pack(UNSUPPORTED, kind, out),
-            Self::Unknown(unknown) => unknown.pack(out),
-        }
-    }
-
-    fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
-        Ok(Some(match kind {
-            1 => {
-                let (rid, actor, conversation, command) = fields.fields()?;
-                Self::Command { rid, actor, conversation, command }
-            }
-            2 => {
-                let (rid, actor, conversation, query) = fields.fields()?;
-                Self::Query { rid, actor, conversation, query }
-            }
-            3 => {
-                let (rid, conversation, after_ver, users) = fields.fields()?;
-                let (after_epoch, relayed) = (fields.optional()?, fields.optional()?);
-                Self::Watch { rid, conversation, after_ver, users, after_epoch, relayed }
-            }
-            4 => Self::Unwatch { conversation: fields.fields()? },
-            5 => {
-                let (actor, conversation, signal) = fields.fields()?;
-                Self::Signal { actor, conversation, signal }
-            }
-            UNSUPPORTED => Self::Unsupported { kind: fields.fields()? },
-            _ => return Ok(None),
-        }))
-    }
-
-    fn unknown(unknown: Unknown) -> Self {
-        Self::Unknown(unknown)
-    }
+kinds! {
+    ToOwner:
+    1 => Command { rid, actor, conversation, command },
+    2 => Query { rid, actor, conversation, query },
+    3 => Watch { rid, conversation, after_ver, users; after_epoch, relayed },
+    4 => Unwatch { conversation },
+    5 => Signal { actor, conversation, signal },
+    UNSUPPORTED => Unsupported { kind },
 }
