@@ -86,7 +86,7 @@ impl Core {
         let limits = Arc::new(limits);
         let tasks = Tasks::new("core");
         let shard_client = ShardClient::new(world.clone(), mesh.clone(), tasks.clone());
-        let (draining, draining_in) = watch::channel(false);
+        let (draining, draining_rx) = watch::channel(false);
         let lease_renewers = LeaseRenewers::start(&world, &node, &store, limits.lease, &tasks);
         let failover =
             Failover::start(node.clone(), world.clone(), mesh.clone(), store.clone(), &tasks);
@@ -99,7 +99,7 @@ impl Core {
             mesh.wall_clock(),
             limits.reads_at_once,
         );
-        let shards_options = OwnershipOptions {
+        let ownership_options = OwnershipOptions {
             node: node.clone(),
             world: world.clone(),
             mesh: mesh.clone(),
@@ -111,7 +111,7 @@ impl Core {
             lease_renewers,
             failed_over: failover.known(),
         };
-        let shards = Ownership::start(shards_options, draining_in.clone());
+        let shards = Ownership::start(ownership_options, draining_rx.clone());
         let intake = Intake {
             world: world.clone(),
             mesh: mesh.clone(),
@@ -121,7 +121,7 @@ impl Core {
             relays: Relays::new(mesh.clone(), limits.clone(), tasks.clone()),
             limits,
             tasks: tasks.clone(),
-            draining: draining_in,
+            draining: draining_rx,
         };
         tasks.spawn("intake", intake::run(Arc::new(intake)));
         Self {
@@ -164,13 +164,16 @@ impl Core {
         conversation: ConversationId,
         to: RegionId,
     ) -> Result<Home, Refusal> {
-        let born = conversation.shard;
-        let shard = ShardId { home: to, ..born };
+        let original_shard = conversation.shard;
+        let shard = ShardId { home: to, ..original_shard };
         if conversation.kind == ConversationKind::User {
             return Err(Refusal::new(ErrorCode::BadRequest, "a user stream cannot be moved"));
         }
-        let zone =
-            self.running.world.zone(born.zone).filter(|_| self.running.world.has_shard(&born));
+        let zone = self
+            .running
+            .world
+            .zone(original_shard.zone)
+            .filter(|_| self.running.world.has_shard(&original_shard));
         let Some(zone) = zone else {
             return Err(Refusal::new(ErrorCode::NotFound, "no such conversation"));
         };
@@ -194,7 +197,9 @@ impl Core {
             );
             return Err(Refusal::new(ErrorCode::BadRequest, message));
         }
-        self.running.drive_move(conversation, MoveOrder::new(born, shard), &zone.regions).await
+        self.running
+            .drive_move(conversation, MoveOrder::new(original_shard, shard), &zone.regions)
+            .await
     }
 
     /// Returns the regions that are currently failed over in this core's zones.
@@ -286,8 +291,8 @@ impl Running {
                 );
                 return Err(Refusal::new(ErrorCode::HomeUnavailable, message));
             }
-            let asked = self.shard_client.ask(shard, conversation, MeshCommand::Move { to });
-            let answer = match asked.await {
+            let response = self.shard_client.ask(shard, conversation, MeshCommand::Move { to });
+            let answer = match response.await {
                 Response::Moved(home) => MoveAnswer::Moved(home),
                 Response::Answered(Ok(Answer::Moving(home))) => MoveAnswer::Moving(home),
                 Response::Answered(Err(refusal)) => return Err(refusal),

@@ -34,7 +34,7 @@ use consumer::retry::retry_forever;
 use consumer::{Consumer, ConsumerContext, ConsumerError, Done};
 
 /// Maximum number of conversations whose tenant and name are cached.
-const FACTS_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("the value is non-zero");
+const METADATA_CACHE_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("the value is non-zero");
 /// Maximum number of commands per shard that await a response. At the limit, later frames wait.
 const OUTSTANDING_MAX: usize = 4_096;
 /// Maximum number of notes per frame that are sent immediately. A change whose notes do not fit is
@@ -42,13 +42,13 @@ const OUTSTANDING_MAX: usize = 4_096;
 const UNPACED_NOTES_MAX: usize = 64;
 
 /// The tenant of a conversation and, for a group, its name.
-type Facts = (TenantId, Option<SmolStr>);
+type Metadata = (TenantId, Option<SmolStr>);
 /// A command with its target conversation and the actor on whose behalf it is sent.
 type Note = (ConversationId, Actor, MeshCommand);
 
 /// The log consumer that updates users' inboxes.
 pub struct InboxNotifier {
-    facts: LruCache<ConversationId, Facts>,
+    metadata: LruCache<ConversationId, Metadata>,
     outstanding: Arc<Semaphore>,
     paced: PacedFrames,
     activity: ActivityNotes,
@@ -61,7 +61,7 @@ impl InboxNotifier {
         let pace = Arc::<Pace>::default();
         move || Self {
             paced: PacedFrames::new(pace.clone()),
-            facts: LruCache::new(FACTS_MAX),
+            metadata: LruCache::new(METADATA_CACHE_MAX),
             outstanding: Arc::new(Semaphore::new(OUTSTANDING_MAX)),
             activity: ActivityNotes::default(),
         }
@@ -76,7 +76,7 @@ impl InboxNotifier {
         context: &ConsumerContext,
     ) -> Option<impl Future<Output = Result<(), ConsumerError>> + Send + use<>> {
         let notes = self.activity.about(frame, context)?;
-        Some(self.paced.left(frame).then(|_| notes))
+        Some(self.paced.wait_until_sent(frame).then(|_| notes))
     }
 }
 
@@ -92,31 +92,31 @@ impl Consumer for InboxNotifier {
         context: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
         self.paced.note_messages(&frame);
-        let (mut at_once, mut paced) = (Vec::new(), Vec::new());
+        let (mut immediate, mut paced) = (Vec::new(), Vec::new());
         for change in &frame.changes {
             let notes = self.commands_for(change, frame.slot, context).await?;
-            let fits = at_once.len() + notes.len() <= UNPACED_NOTES_MAX;
-            let list = if fits { &mut at_once } else { &mut paced };
+            let fits = immediate.len() + notes.len() <= UNPACED_NOTES_MAX;
+            let list = if fits { &mut immediate } else { &mut paced };
             list.extend(notes);
         }
-        let user_notes = self.personal_notes_in(&frame, context).await?;
-        if at_once.is_empty() && paced.is_empty() && user_notes.is_empty() {
-            let Some(active) = self.activity_notes(&frame, context) else { return Ok(Done::Now) };
+        let user_notes = self.user_stream_notes_in(&frame, context).await?;
+        if immediate.is_empty() && paced.is_empty() && user_notes.is_empty() {
+            let Some(activity) = self.activity_notes(&frame, context) else { return Ok(Done::Now) };
             self.paced.note_open();
-            return Ok(Done::When(Box::pin(active)));
+            return Ok(Done::When(Box::pin(activity)));
         }
         self.paced.note_open();
-        let permits = (at_once.len() + user_notes.len()).min(OUTSTANDING_MAX) as u32;
+        let permits = (immediate.len() + user_notes.len()).min(OUTSTANDING_MAX) as u32;
         // The semaphore is never closed. Outstanding work of earlier frames continues during the
         // wait.
         let permit = self.outstanding.clone().acquire_many_owned(permits).await.ok();
-        let sent = join_all(at_once.into_iter().map(|note| request(context, note)));
+        let sent = join_all(immediate.into_iter().map(|note| request(context, note)));
         let paced = if paced.is_empty() {
             None
         } else {
             Some(self.paced.send(&frame, paced, context).await)
         };
-        let active = self.activity_notes(&frame, context);
+        let activity = self.activity_notes(&frame, context);
         let user_notes = user_notes.into_iter().map(|(to, actor, command)| {
             let context = context.clone();
             async move {
@@ -134,13 +134,13 @@ impl Consumer for InboxNotifier {
             }
         });
         let user_notes = join_all(user_notes);
-        let joined = async move {
+        let all_sent = async move {
             join(sent, user_notes).await;
             drop(permit);
         };
         Ok(Done::When(Box::pin(async move {
-            let active = async { OptionFuture::from(active).await.unwrap_or(Ok(())) };
-            join3(joined, OptionFuture::from(paced), active).await.2
+            let activity = async { OptionFuture::from(activity).await.unwrap_or(Ok(())) };
+            join3(all_sent, OptionFuture::from(paced), activity).await.2
         })))
     }
 }
@@ -158,18 +158,20 @@ impl InboxNotifier {
         }
         let (tenant, name) = match &change.event {
             Event::Created(created) => {
-                let facts = (created.tenant.clone(), created.name.clone());
-                self.facts.put(conversation, facts.clone());
-                facts
+                let metadata = (created.tenant.clone(), created.name.clone());
+                self.metadata.put(conversation, metadata.clone());
+                metadata
             }
             Event::SettingsChanged(changed) => {
-                self.renamed(conversation, &changed.settings);
+                self.update_cached_name(conversation, &changed.settings);
                 return Ok(Vec::new());
             }
-            Event::MembersChanged(_) => match self.facts_of(conversation, slot, context).await? {
-                Some(facts) => facts,
-                None => return Ok(Vec::new()),
-            },
+            Event::MembersChanged(_) => {
+                match self.metadata_of(conversation, slot, context).await? {
+                    Some(metadata) => metadata,
+                    None => return Ok(Vec::new()),
+                }
+            }
             Event::Message(_)
             | Event::Joined(_)
             | Event::Left(_)
@@ -199,8 +201,8 @@ impl InboxNotifier {
 
     /// Updates the cached name, so that users who join later receive the new one. Existing inboxes
     /// read the name from the conversation.
-    fn renamed(&mut self, id: ConversationId, settings: &[Setting]) {
-        let Some((_, name)) = self.facts.get_mut(&id) else { return };
+    fn update_cached_name(&mut self, id: ConversationId, settings: &[Setting]) {
+        let Some((_, name)) = self.metadata.get_mut(&id) else { return };
         for setting in settings {
             if let Setting::Name(new) = setting {
                 *name = Some(new.clone());
@@ -210,7 +212,7 @@ impl InboxNotifier {
 
     /// Returns the notes caused by changes in user streams: blocks for direct conversations, and
     /// display names for directories.
-    async fn personal_notes_in(
+    async fn user_stream_notes_in(
         &mut self,
         frame: &LogFrame,
         context: &ConsumerContext,
@@ -227,37 +229,37 @@ impl InboxNotifier {
             else {
                 continue;
             };
-            let facts = self.facts_of(stream, frame.slot, context).await?;
-            let Some((tenant, _)) = facts else { continue };
+            let metadata = self.metadata_of(stream, frame.slot, context).await?;
+            let Some((tenant, _)) = metadata else { continue };
             let actor = Actor { tenant: tenant.clone(), user: by.clone(), device: None };
-            let notes = personal_notes(change, |to| match to {
+            let notes = user_stream_notes(change, |to| match to {
                 NoteTarget::Direct(user) => context.direct(&tenant, by, user),
-                NoteTarget::People(letter) => context.directory(&tenant, letter),
+                NoteTarget::Directory(letter) => context.directory(&tenant, letter),
             });
             user_notes.extend(notes.into_iter().map(|(to, command)| (to, actor.clone(), command)));
         }
         Ok(user_notes)
     }
 
-    async fn facts_of(
+    async fn metadata_of(
         &mut self,
         id: ConversationId,
         slot: Slot,
         context: &ConsumerContext,
-    ) -> Result<Option<Facts>, ConsumerError> {
-        if let Some(facts) = self.facts.get(&id) {
-            return Ok(Some(facts.clone()));
+    ) -> Result<Option<Metadata>, ConsumerError> {
+        if let Some(metadata) = self.metadata.get(&id) {
+            return Ok(Some(metadata.clone()));
         }
         context.projected(slot).await;
         let rows = retry_forever(|| context.store().conversation(id)).await?;
         let new_name = rows.as_ref().and_then(|rows| rows.new_name().cloned());
-        let Some(facts) = rows.and_then(|rows| rows.facts) else {
+        let Some(metadata) = rows.and_then(|rows| rows.facts) else {
             tracing::error!(conversation = %id, "conversation has members but no metadata row");
             return Ok(None);
         };
-        let facts = (facts.tenant, new_name.or(facts.name));
-        self.facts.put(id, facts.clone());
-        Ok(Some(facts))
+        let metadata = (metadata.tenant, new_name.or(metadata.name));
+        self.metadata.put(id, metadata.clone());
+        Ok(Some(metadata))
     }
 }
 
@@ -277,11 +279,11 @@ enum NoteTarget<'a> {
     /// The direct conversation with this user.
     Direct(&'a UserId),
     /// The user directory for this letter.
-    People(char),
+    Directory(char),
 }
 
 /// Returns the commands that a change in a user stream causes in other conversations.
-fn personal_notes(
+fn user_stream_notes(
     change: &Change,
     id: impl Fn(NoteTarget<'_>) -> Option<ConversationId>,
 ) -> Vec<(ConversationId, MeshCommand)> {
@@ -301,7 +303,7 @@ fn personal_notes(
             let note = |letter| {
                 let (display_name, since) = (name.clone(), *since);
                 let command = MeshCommand::NoteListed { letter, display_name, since };
-                Some((id(NoteTarget::People(letter))?, command))
+                Some((id(NoteTarget::Directory(letter))?, command))
             };
             letters([by.as_str(), name, before]).into_iter().filter_map(note).collect()
         }

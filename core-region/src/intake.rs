@@ -47,40 +47,31 @@ pub(crate) async fn run(intake: Arc<Intake>) {
     while let Some(Some((peer, purpose, channel))) =
         stopping.run_until_cancelled(intake.mesh.accept()).await
     {
-        let intake_of_channel = intake.clone();
+        let (tasks, intake) = (&intake.tasks, intake.clone());
         match purpose {
             Purpose::Shard(shard) => {
                 let span = tracing::debug_span!("stream", %shard, %peer);
-                intake.tasks.spawn(
-                    "stream",
-                    stream::run(intake_of_channel, StreamKind::All(shard), peer, channel)
-                        .instrument(span),
-                );
+                let run = stream::run(intake, StreamKind::All(shard), peer, channel);
+                tasks.spawn("stream", run.instrument(span));
             }
             Purpose::Feed { shard, owner } => {
                 let span = tracing::debug_span!("feed", %shard, %owner, %peer);
                 let stream_kind = StreamKind::Feed { shard, owner };
-                intake.tasks.spawn(
-                    "feed",
-                    stream::run(intake_of_channel, stream_kind, peer, channel).instrument(span),
-                );
+                let run = stream::run(intake, stream_kind, peer, channel);
+                tasks.spawn("feed", run.instrument(span));
             }
             // The mesh rejects unknown purposes. Cores do not serve the others, and dropping a
             // channel closes it.
             Purpose::Unknown(_) | Purpose::Presence | Purpose::Report | Purpose::Service => {}
             Purpose::Replica => {
                 let span = tracing::debug_span!("replica", %peer);
-                intake.tasks.spawn(
-                    "replica",
-                    replica::run(intake_of_channel, peer, channel).instrument(span),
-                );
+                let run = replica::run(intake, peer, channel);
+                tasks.spawn("replica", run.instrument(span));
             }
             Purpose::Control => {
                 let span = tracing::debug_span!("control", %peer);
-                intake.tasks.spawn(
-                    "control",
-                    control::run(intake_of_channel, peer, channel).instrument(span),
-                );
+                let run = control::run(intake, peer, channel);
+                tasks.spawn("control", run.instrument(span));
             }
         }
     }

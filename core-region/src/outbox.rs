@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use wire::change::Home;
 use wire::command::{Answer, Refusal};
@@ -115,7 +115,7 @@ impl Outbox {
     /// Queues a feed delivery. Returns `false` without queuing it if the byte limit is reached.
     #[must_use]
     pub(crate) fn deliver(&self, encoded: &Bytes) -> bool {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if waiting.closed {
             return true;
         }
@@ -131,7 +131,7 @@ impl Outbox {
 
     /// Queues a signal, or drops it if the feed is backed up, so that signals never delay changes.
     pub(crate) fn signal(&self, encoded: &Bytes) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if waiting.closed || waiting.feed_bytes > self.feed_bytes_max / 8 {
             metrics::counter!("hearth_signals_shed_total").increment(1);
             return;
@@ -173,7 +173,7 @@ impl Outbox {
 
     /// Queues the last frame and closes the outbox. Later items are discarded.
     pub(crate) fn end(&self, end: StreamEnd) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if !waiting.closed {
             waiting.queue.push_back(Outgoing::End(end));
             waiting.closed = true;
@@ -185,7 +185,7 @@ impl Outbox {
 
     /// Closes the outbox after a disconnect, discarding queued and later items.
     pub(crate) fn abandon(&self) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         waiting.closed = true;
         waiting.queue.clear();
         drop(waiting);
@@ -198,7 +198,7 @@ impl Outbox {
     pub(crate) async fn take(&self, taken: &mut VecDeque<Outgoing>) -> bool {
         loop {
             {
-                let mut waiting = self.lock();
+                let mut waiting = self.waiting.lock();
                 if !waiting.queue.is_empty() {
                     std::mem::swap(&mut waiting.queue, taken);
                     waiting.feed_bytes = 0;
@@ -225,21 +225,17 @@ impl Outbox {
     /// Returns the number of queued items.
     #[cfg(test)]
     pub(crate) fn waiting(&self) -> usize {
-        self.lock().queue.len()
+        self.waiting.lock().queue.len()
     }
 
     fn push(&self, out: Outgoing) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if waiting.closed {
             return;
         }
         waiting.queue.push_back(out);
         drop(waiting);
         self.filled.notify_one();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock()
     }
 }
 

@@ -3,7 +3,7 @@
 use consumer::runner::LagObserver;
 use conversation::shard::Term;
 use limits::overload::Work;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use wire::{NodeId, ShardId, Slot};
 
@@ -147,11 +147,11 @@ impl Progress {
     pub(crate) fn status(&self) -> ShardStatus {
         let state = self.state.borrow();
         let (stage, owner) = (state.stage(), state.owner(&self.node));
-        ShardStatus { stage, owner, ..self.lock().clone() }
+        ShardStatus { stage, owner, ..self.status.lock().clone() }
     }
 
     pub(crate) fn began(&self, term: &Term) {
-        let mut status = self.lock();
+        let mut status = self.status.lock();
         status.epoch = term.epoch.0;
         status.committed = term.start.0;
         status.projected = term.start.0;
@@ -161,38 +161,34 @@ impl Progress {
     }
 
     pub(crate) fn salvaged(&self) {
-        let mut status = self.lock();
+        let mut status = self.status.lock();
         status.forks = status.forks.saturating_sub(1);
     }
 
     pub(crate) fn has_forks(&self) -> bool {
-        self.lock().forks > 0
+        self.status.lock().forks > 0
     }
 
     pub(crate) fn committed(&self, committed: Slot, cached: (usize, usize), waiting: usize) {
-        let mut status = self.lock();
+        let mut status = self.status.lock();
         status.committed = committed.0;
         (status.conversations, status.cached_bytes) = cached;
         status.waiting = waiting;
     }
 
     pub(crate) fn sheds(&self, shed: &'static [Work]) {
-        self.lock().shed = shed;
+        self.status.lock().shed = shed;
     }
 
     pub(crate) fn projected(&self, projected: Slot) {
-        self.lock().projected = projected.0;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ShardStatus> {
-        self.status.lock()
+        self.status.lock().projected = projected.0;
     }
 }
 
 impl LagObserver for Progress {
     fn consumer(&self, name: &'static str, lag_frames: u64, is_failing: bool) {
         let now = ConsumerStatus { name, lag_frames, is_failing };
-        let consumers = &mut self.lock().consumers;
+        let consumers = &mut self.status.lock().consumers;
         match consumers.iter_mut().find(|consumer| consumer.name == name) {
             Some(consumer) => *consumer = now,
             None => consumers.push(now),

@@ -131,7 +131,7 @@ impl Session {
 
     /// Returns the key that signed the session's token.
     pub(crate) fn signed_by(&self) -> SignedBy {
-        self.credential().1
+        self.credential.lock().1
     }
 
     /// Delays a renewal until earlier ones have finished, so that the last token received takes
@@ -154,11 +154,7 @@ impl Session {
 
     /// Replaces the session's credential.
     pub(crate) fn renew(&self, expires_ms: u64, signed_by: SignedBy) {
-        *self.credential() = (expires_ms, signed_by);
-    }
-
-    fn credential(&self) -> MutexGuard<'_, (u64, SignedBy)> {
-        self.credential.lock()
+        *self.credential.lock() = (expires_ms, signed_by);
     }
 
     /// Returns the session's ID among the subscribers of a conversation.
@@ -169,7 +165,7 @@ impl Session {
     /// Records an attached conversation. Returns whether it is new, or `None` if the session has
     /// ended and must not be attached.
     pub(crate) fn note_attached(&self, conversation: ConversationId) -> Option<bool> {
-        let mut attached = self.attached();
+        let mut attached = self.attached.lock();
         let list = attached.as_mut()?;
         let place = list.binary_search(&conversation);
         if let Err(at) = place {
@@ -179,7 +175,7 @@ impl Session {
     }
 
     pub(crate) fn note_detached(&self, conversation: &ConversationId) {
-        if let Some(list) = &mut *self.attached()
+        if let Some(list) = &mut *self.attached.lock()
             && let Ok(at) = list.binary_search(conversation)
         {
             list.remove(at);
@@ -188,16 +184,12 @@ impl Session {
 
     /// Returns whether the session is attached, or being attached, to a conversation.
     pub(crate) fn is_attached(&self, conversation: &ConversationId) -> bool {
-        self.attached().as_ref().is_some_and(|list| list.binary_search(conversation).is_ok())
+        self.attached.lock().as_ref().is_some_and(|list| list.binary_search(conversation).is_ok())
     }
 
     /// Prevents further attaches and returns the attached conversations.
     pub(crate) fn end_attached(&self) -> Vec<ConversationId> {
-        self.attached().take().unwrap_or_default()
-    }
-
-    fn attached(&self) -> MutexGuard<'_, Option<Vec<ConversationId>>> {
-        self.attached.lock()
+        self.attached.lock().take().unwrap_or_default()
     }
 
     /// Returns whether a typing signal should be forwarded. See [`Typing::should_forward`].
@@ -280,7 +272,7 @@ impl Session {
         let heartbeat = millis(limits.heartbeat);
         let [stalled, seen, pinged] =
             [&self.stalled_ms, &self.seen_ms, &self.pinged_ms].map(|at| at.load(Ordering::Relaxed));
-        if wall_ms >= self.credential().0 {
+        if wall_ms >= self.credential.lock().0 {
             self.outbox.close(TOKEN_EXPIRED);
         } else if stalled != 0 && now_ms.saturating_sub(stalled) >= millis(limits.stall) {
             self.outbox.close(TOO_SLOW);

@@ -22,7 +22,7 @@ const TICK: Duration = Duration::from_millis(1_000 / (STRIPES / STRIPES_PER_TICK
 
 /// Runs until the edge stops.
 pub(crate) async fn run(shared: Arc<Shared>) {
-    let mut every = tokio::time::interval(TICK);
+    let mut ticker = tokio::time::interval(TICK);
     // A process may run several edges.
     let edge = shared.env.node.to_string();
     let (sessions, links, pages, outboxes) = (
@@ -31,14 +31,14 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         metrics::gauge!("hearth_edge_page_memory_bytes", "edge" => edge.clone()),
         metrics::gauge!("hearth_edge_outbox_memory_bytes", "edge" => edge),
     );
-    every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut evicted_at = Instant::now();
     let mut load_monitor = LoadMonitor::new(&shared.admission);
     loop {
         for first in (0..STRIPES).step_by(STRIPES_PER_TICK) {
-            let due = every.tick().await;
+            let due = ticker.tick().await;
             load_monitor.measure(&shared.admission, due).await;
-            (first..first + STRIPES_PER_TICK).for_each(|at| tick_sessions(&shared, at));
+            (first..first + STRIPES_PER_TICK).for_each(|stripe| tick_sessions(&shared, stripe));
         }
         shared.route.tick(shared.env.limits.linger);
         shared.presences.tick();
@@ -55,10 +55,10 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     }
 }
 
-fn tick_sessions(shared: &Shared, at: usize) {
+fn tick_sessions(shared: &Shared, stripe: usize) {
     let (now_ms, wall_ms) = (shared.env.now_ms(), unix_ms());
     let sends_presence = !shared.admission.shedding.sheds(Work::Presence);
-    shared.sessions.registry.for_each_in(at, |session| {
+    shared.sessions.registry.for_each_in(stripe, |session| {
         session.tick(now_ms, wall_ms, &shared.env.limits);
         if sends_presence && session.outbox.take_lost_presence() {
             shared.presences.repeat(session);

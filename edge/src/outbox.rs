@@ -116,7 +116,7 @@ impl Outbox {
 
     /// Queues an event in a lane.
     pub(crate) fn push_to(&self, lane: Lane, event: Queued, bound: Bound) -> Pushed {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.closed {
             return Pushed::Closed;
         }
@@ -141,7 +141,7 @@ impl Outbox {
 
     /// Queues a response to a client frame.
     pub(crate) fn respond(&self, frame: Encoded) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if !state.closed {
             state.responses.push_back(frame);
             drop(state);
@@ -151,20 +151,20 @@ impl Outbox {
 
     /// Queues a ping.
     pub(crate) fn ping(&self) {
-        self.lock().ping = true;
+        self.state.lock().ping = true;
         self.pump.wake();
     }
 
     /// Closes the session after the queued responses are written. Only the first reason is kept.
     pub(crate) fn close(&self, close: Close) {
-        self.lock().close.get_or_insert(close);
+        self.state.lock().close.get_or_insert(close);
         self.pump.wake();
     }
 
     /// Ready with true when the outbox is at most half full, or with false when the session has
     /// ended.
     pub(crate) fn poll_room(&self, cx: &mut Context<'_>, bound: Bound) -> Poll<bool> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.closed {
             return Poll::Ready(false);
         }
@@ -181,7 +181,7 @@ impl Outbox {
     /// because its previous session may have been ahead of this edge. Later such a message is kept,
     /// because it replaces one that was lost with a region.
     pub(crate) fn withdraw(&self, conversation: &ConversationId, after: SyncAfter) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let after = match after {
             SyncAfter::Seq(_) if !state.has_begun => SyncAfter::Seq(0),
             SyncAfter::Seq(_) | SyncAfter::Ver(_) => after,
@@ -191,7 +191,7 @@ impl Outbox {
 
     /// Updates the settling state, and releases the events if nothing holds them back any more.
     pub(crate) fn settle(&self, change: impl FnOnce(&mut Settling)) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let held = state.settling.holds();
         change(&mut state.settling);
         let is_released = held && !state.settling.holds();
@@ -207,7 +207,7 @@ impl Outbox {
 
     /// Ready when events are not held back, or the session has ended.
     pub(crate) fn poll_settled(&self, cx: &Context<'_>) -> Poll<()> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if !state.settling.holds() || state.closed {
             return Poll::Ready(());
         }
@@ -228,7 +228,7 @@ impl Outbox {
     /// Passes the next frames to `write`: at least one, and more while their total size is at most
     /// `max` bytes.
     pub(crate) fn take(&self, bound: Bound, max: usize, mut write: impl FnMut(Outgoing)) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         self.change(&mut state, |state| {
             let mut bytes = 0;
             while let Some(len) = state.peek_len() {
@@ -253,22 +253,22 @@ impl Outbox {
     /// Returns true once if presence events were dropped and the queue has since drained, so that
     /// they can be resent.
     pub(crate) fn take_lost_presence(&self) -> bool {
-        self.lock().events.take_lost_presence()
+        self.state.lock().events.take_lost_presence()
     }
 
     /// Returns the number of queued responses.
     pub(crate) fn responses(&self) -> usize {
-        self.lock().responses.len()
+        self.state.lock().responses.len()
     }
 
     /// Returns the pending close request, if any.
     pub(crate) fn closing(&self) -> Option<Close> {
-        self.lock().close
+        self.state.lock().close
     }
 
     /// Discards all queued frames and rejects further ones.
     pub(crate) fn end(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let room = state.room.take();
         self.change(&mut state, |state| {
             *state = State { closed: true, close: state.close, ..State::default() };
@@ -281,11 +281,7 @@ impl Outbox {
 
     /// Returns whether the session has ended.
     pub(crate) fn is_closed(&self) -> bool {
-        self.lock().closed
-    }
-
-    fn lock(&self) -> parking_lot::MutexGuard<'_, State> {
-        self.state.lock()
+        self.state.lock().closed
     }
 }
 

@@ -23,7 +23,7 @@ use conversation::presence::devices::{self, PresenceUpdate};
 use conversation::presence::ended::EndedSessions;
 use conversation::presence::{Devices, Presence, Privacy, Subscription, TenantUser};
 use mesh::{Channel, Mesh};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tasks::Tasks;
 use tasks::clock::unix_ms;
 use tokio::sync::Notify;
@@ -96,10 +96,6 @@ impl Presences {
         presences
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     fn now_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
@@ -111,13 +107,13 @@ impl Presences {
 
     /// See [`Devices::counts`].
     pub(crate) fn counts(&self) -> [u64; 3] {
-        self.lock().devices.counts()
+        self.state.lock().devices.counts()
     }
 
     /// Records that a session has started.
     pub(crate) fn begin(&self, session: &Session) {
         let (now_ms, user) = (self.now_ms(), user_key(&session.actor));
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.devices.come(&user, session.number, now_ms);
         if let Some(privacy_settings) = session.privacy_settings() {
             state.devices.allow(&user, privacy_settings.privacy.clone(), now_ms);
@@ -129,7 +125,7 @@ impl Presences {
     pub(crate) fn apply_privacy(&self, session: &Session) {
         let Some(privacy_settings) = session.privacy_settings() else { return };
         let (now_ms, user) = (self.now_ms(), user_key(&session.actor));
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.devices.has(&user) {
             state.devices.allow(&user, privacy_settings.privacy.clone(), now_ms);
             self.work.notify_one();
@@ -140,14 +136,14 @@ impl Presences {
     /// Applies changed privacy settings of a user who may have no session.
     pub(crate) fn update_privacy(&self, actor: &Actor, privacy: Privacy) {
         let now_ms = self.now_ms();
-        self.lock().devices.allow(&user_key(actor), Arc::new(privacy), now_ms);
+        self.state.lock().devices.allow(&user_key(actor), Arc::new(privacy), now_ms);
         self.work.notify_one();
     }
 
     /// Sets the status that a device has chosen.
     pub(crate) fn set(&self, session: &Session, presence: Presence) {
         let now = (self.now_ms(), unix_ms());
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if let Some(resuming) = state.resuming.get_mut(&session.number) {
             resuming.has_set_state = true;
         }
@@ -161,7 +157,7 @@ impl Presences {
     /// Fails without any change if the session would watch too many users.
     pub(crate) fn watch(&self, session: &Arc<Session>, users: Vec<UserId>) -> Result<(), Refusal> {
         let now_ms = self.now_ms();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let new_users = state.watchers.watch(session, users, now_ms).map_err(|LimitExceeded| {
             let most = wire::limits::PRESENCE_WATCHES;
             Refusal::new(ErrorCode::TooLarge, format!("a session can watch at most {most} users"))
@@ -174,7 +170,7 @@ impl Presences {
     /// Subscribes a session to the other member of a direct conversation.
     pub(crate) fn add_direct_peer(&self, session: &Arc<Session>, user: UserId) {
         let now_ms = self.now_ms();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if session.outbox.is_closed() {
             return;
         }
@@ -186,7 +182,7 @@ impl Presences {
 
     /// Cancels subscriptions made by [`Presences::watch`].
     pub(crate) fn unwatch(&self, session: &Session, users: &[UserId]) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if let Some(resuming) = state.resuming.get_mut(&session.number) {
             let room = wire::limits::PRESENCE_WATCHES - resuming.unwatched.len();
             resuming.unwatched.extend(users.iter().take(room).cloned());
@@ -202,7 +198,7 @@ impl Presences {
     /// Records that a session has ended.
     pub(crate) fn end(&self, session: &Session) {
         let now = (self.now_ms(), unix_ms());
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let user = user_key(&session.actor);
         if let Some(device) = state.device(&user, session.number) {
             let expires_ms = now.0 + self.retention_ms(&session.actor.tenant);
@@ -219,21 +215,21 @@ impl Presences {
     /// Handles timeouts. Called about once a second.
     pub(crate) fn tick(&self) {
         let now_ms = self.now_ms();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.watchers.tick(now_ms);
         state.ended.expire(now_ms);
     }
 
     /// Resends all watched presence to a session that has dropped updates.
     pub(crate) fn repeat(&self, session: &Session) {
-        self.lock().watchers.repeat(session);
+        self.state.lock().watchers.repeat(session);
     }
 }
 
 /// The client of this region's hub.
 impl link::HubClient for Presences {
     fn begin_stream(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.subscription.begin_stream();
         state.unsent = state.devices.reported().collect();
         state.has_sent_snapshot = false;
@@ -241,7 +237,7 @@ impl link::HubClient for Presences {
 
     fn frames(&self) -> Result<Vec<ToPresenceHub>, Option<Duration>> {
         let now_ms = self.now_ms();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let due = state.devices.take_due(now_ms);
         state.unsent.extend(due);
         let mut frames = Vec::new();
@@ -259,7 +255,7 @@ impl link::HubClient for Presences {
     }
 
     fn on_changed(&self, users: Vec<(u32, Presence)>, privacy: Vec<(u32, Privacy)>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let State { subscription, watchers, .. } = &mut *state;
         for (number, privacy) in privacy {
             if let Some(user) = subscription.user(number) {

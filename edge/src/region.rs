@@ -9,7 +9,7 @@ mod sync;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use region_cache::{EdgeRun, RegionCache, SessionEntry, SoftState, UserKey};
 use topology::ServeDecision;
 use wire::command::Actor;
@@ -52,12 +52,6 @@ struct Unpublished {
     ended: Vec<SessionEntry>,
 }
 
-impl Zone {
-    fn live_edges(&self) -> MutexGuard<'_, Arc<BTreeSet<EdgeRun>>> {
-        self.live_edges.lock()
-    }
-}
-
 impl Region {
     pub(crate) fn new(
         env: &Arc<Env>,
@@ -91,7 +85,7 @@ impl Region {
 
     /// Returns the number of live edges, including this one, or 0 if the cache is unavailable.
     pub(crate) fn edges(&self) -> usize {
-        self.zones.values().map(|zone| zone.live_edges().len()).max().unwrap_or(0)
+        self.zones.values().map(|zone| zone.live_edges.lock().len()).max().unwrap_or(0)
     }
 
     /// Returns whether a session is at this edge.
@@ -127,7 +121,7 @@ impl Region {
     ) -> Option<Registration> {
         let session = self.entry(actor, (number, since_ms), actor.device.is_some());
         let Some(zone) = self.zone(&actor.tenant) else { return Some(Registration(None)) };
-        let live_edges = zone.live_edges().clone();
+        let live_edges = zone.live_edges.lock().clone();
         if live_edges.len() < 2 {
             // There is no other edge, so the local count is complete.
             return Some(Registration(None));
@@ -140,7 +134,7 @@ impl Region {
 
     /// Queues the start of a session for publication.
     pub(crate) fn note_opened(&self, session: &Session) {
-        let mut unpublished = self.unpublished();
+        let mut unpublished = self.unpublished.lock();
         if unpublished.opened.len() < UNPUBLISHED_MAX {
             unpublished.opened.push(self.entry_of(session));
         }
@@ -152,7 +146,7 @@ impl Region {
     }
 
     fn note_gone(&self, session: SessionEntry) {
-        let mut unpublished = self.unpublished();
+        let mut unpublished = self.unpublished.lock();
         if unpublished.ended.len() < UNPUBLISHED_MAX {
             unpublished.ended.push(session);
         }
@@ -160,10 +154,6 @@ impl Region {
 
     fn entry_of(&self, session: &Session) -> SessionEntry {
         self.entry(&session.actor, (session.number, session.since_ms), session.has_device_id)
-    }
-
-    fn unpublished(&self) -> MutexGuard<'_, Unpublished> {
-        self.unpublished.lock()
     }
 }
 

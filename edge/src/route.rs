@@ -110,7 +110,7 @@ impl<F: Feed> Route<F> {
     }
 
     fn link(self: &Arc<Self>, shard: &ShardId) -> Arc<Link<F>> {
-        let mut links = self.links();
+        let mut links = self.links.lock();
         if let Some(link) = links.get(shard) {
             return link.clone();
         }
@@ -119,10 +119,6 @@ impl<F: Feed> Route<F> {
         links.insert(*shard, link.clone());
         self.env.tasks.spawn_until_stop("links", keep_running(self.clone(), link.clone()));
         link
-    }
-
-    fn links(&self) -> parking_lot::MutexGuard<'_, HashMap<ShardId, Arc<Link<F>>>> {
-        self.links.lock()
     }
 
     /// Runs `work` on the watches of a conversation's shard, under its lock. Not reentrant.
@@ -272,7 +268,7 @@ impl<F: Feed> Route<F> {
     /// second.
     pub(crate) fn tick(self: &Arc<Self>, linger: std::time::Duration) {
         let now = Instant::now();
-        let links: Vec<_> = self.links().values().cloned().collect();
+        let links: Vec<_> = self.links.lock().values().cloned().collect();
         for link in links {
             link.interest(|interest| interest.tick(now, linger));
         }
@@ -286,12 +282,12 @@ impl<F: Feed> Route<F> {
 
     /// Returns the number of links.
     pub(crate) fn len(&self) -> usize {
-        self.links().len()
+        self.links.lock().len()
     }
 
     /// Returns the state of all links, sorted by shard.
     pub(crate) fn status(&self) -> Vec<LinkStatus> {
-        let mut status: Vec<_> = self.links().values().map(|link| link.status()).collect();
+        let mut status: Vec<_> = self.links.lock().values().map(|link| link.status()).collect();
         status.sort_by_key(|status| status.shard);
         status
     }

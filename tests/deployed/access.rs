@@ -29,23 +29,24 @@ fn store(cluster: &Cluster, access: &Access) -> String {
 
 /// Returns `store` with the fields in `without` removed and the lines in `with` appended.
 fn changed(store: &str, without: &[&str], with: &str) -> String {
-    let is_gone = |line: &str| without.iter().any(|field| line.starts_with(&format!("{field} =")));
-    let kept = store.lines().filter(|line| !is_gone(line)).map(|line| format!("{line}\n"));
+    let is_removed =
+        |line: &str| without.iter().any(|field| line.starts_with(&format!("{field} =")));
+    let kept = store.lines().filter(|line| !is_removed(line)).map(|line| format!("{line}\n"));
     kept.collect::<String>() + with
 }
 
 /// Runs `hearth admin schema VERB`, which must fail, and returns its error output.
-fn refusal(dir: &Path, verb: &str, store: &str) -> String {
+fn schema_error(dir: &Path, verb: &str, store: &str) -> String {
     let config = format!("node = \"eu-west/core/1\"\n[store]\n{store}");
     fs::write(dir.join("core.toml"), config).unwrap();
-    let asked = Command::new(hearth())
+    let output = Command::new(hearth())
         .args(["admin", "schema", verb, "--config", "core.toml"])
         .current_dir(dir)
         .stdin(Stdio::null())
         .output()
         .unwrap();
-    assert!(!asked.status.success(), "{store}");
-    String::from_utf8(asked.stderr).unwrap()
+    assert!(!output.status.success(), "{store}");
+    String::from_utf8(output.stderr).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,27 +60,27 @@ async fn each_store_config_error_identifies_the_field_to_change() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("world.toml"), world()).unwrap();
     let good = store(&cluster, access);
-    let stranger = Access::make(&dir.path().join("stranger"), &[]);
-    let theirs = |name: &str| stranger.file(name).display().to_string();
-    stranger.write("password", "a guess");
+    let untrusted = Access::make(&dir.path().join("stranger"), &[]);
+    let untrusted_file = |name: &str| untrusted.file(name).display().to_string();
+    untrusted.write("password", "a guess");
     let plain = format!("contact_points = [\"{plain}\"]\n");
     let tls = ["tls_ca", "tls_cert", "tls_key"];
     let certificate = format!(
         "tls_cert = {:?}\ntls_key = {:?}\n",
-        theirs("client.pem"),
-        theirs("client.key.pem")
+        untrusted_file("client.pem"),
+        untrusted_file("client.key.pem")
     );
-    for (without, with, wanted) in [
+    for (without, with, expected) in [
         (
             &["password_file"][..],
-            format!("password_file = {:?}\n", theirs("password")),
+            format!("password_file = {:?}\n", untrusted_file("password")),
             "[store] user, password_file: the cluster rejected user \"hearth\"",
         ),
         (&["user"], "user = \"nobody\"\n".to_owned(), "rejected user \"nobody\""),
         (&["user", "password_file"], String::new(), "requires authentication"),
         (
             &["tls_ca"],
-            format!("tls_ca = {:?}\n", theirs("ca.pem")),
+            format!("tls_ca = {:?}\n", untrusted_file("ca.pem")),
             "[store] tls_ca: the server's certificate was not issued by any CA",
         ),
         (&[], "tls_name = \"store.example.org\"\n".to_owned(), "[store] tls_name: "),
@@ -107,10 +108,13 @@ async fn each_store_config_error_identifies_the_field_to_change() {
             "[store] copies = 3 exceeds the number of servers in datacenter dc1 (1): set copies = 1",
         ),
     ] {
-        let told = refusal(dir.path(), "apply", &changed(&good, without, &with));
-        let lines: Vec<_> = told.lines().filter(|line| line.starts_with("hearth: ")).collect();
-        assert!(lines.len() == 1 && lines[0].contains(wanted), "{without:?}, {with:?}: {told}");
-        assert!(!told.contains("ALTER"), "{told}");
+        let message = schema_error(dir.path(), "apply", &changed(&good, without, &with));
+        let lines: Vec<_> = message.lines().filter(|line| line.starts_with("hearth: ")).collect();
+        assert!(
+            lines.len() == 1 && lines[0].contains(expected),
+            "{without:?}, {with:?}: {message}"
+        );
+        assert!(!message.contains("ALTER"), "{message}");
     }
 }
 
@@ -132,8 +136,8 @@ async fn cores_reload_a_changed_store_password_without_a_restart() {
     let cores: Vec<_> = deployment.nodes_with(NodeRole::Core).collect();
     let old = access.text("password");
     access.write("password", "not yet");
-    let (status, told) = reload(cores[0].admin()).await;
-    assert!(status == 409 && told.contains("[store] user, password_file"), "{told}");
+    let (status, message) = reload(cores[0].admin()).await;
+    assert!(status == 409 && message.contains("[store] user, password_file"), "{message}");
     access.write("password", &old);
 
     let next = format!("{old}, and a new one");
@@ -142,8 +146,8 @@ async fn cores_reload_a_changed_store_password_without_a_restart() {
     access.write("password", &next);
     for core in cores {
         // The servers cache the old password briefly.
-        let taken = || async { (reload(core.admin()).await.0 == 200).then_some(()) };
-        eventually("the new password to be accepted", taken).await;
+        let is_accepted = || async { (reload(core.admin()).await.0 == 200).then_some(()) };
+        eventually("the new password to be accepted", is_accepted).await;
     }
     // A core that still used the old password could not reconnect to a restarted server.
     deployment.cluster.nodes[0].kill();

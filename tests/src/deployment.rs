@@ -112,7 +112,7 @@ impl Deployment {
         if healthy.shared.deployment.is_none() {
             let start = move || {
                 servers.heal();
-                Self::on(servers)
+                Self::start_on(servers)
             };
             let started = tokio::task::spawn_blocking(start).await.expect("startup must not panic");
             healthy.shared.deployment = Some(started);
@@ -128,10 +128,10 @@ impl Deployment {
     /// Panics if a server or node fails to start.
     #[must_use]
     pub fn start() -> Option<Self> {
-        Servers::start().map(Self::on)
+        Servers::start().map(Self::start_on)
     }
 
-    fn on(servers: Servers) -> Self {
+    fn start_on(servers: Servers) -> Self {
         let prefix = fresh_prefix();
         let Servers { cluster, hosts, reaper } = servers.clone();
         let dir = tempfile::Builder::new()
@@ -276,11 +276,11 @@ impl Deployment {
             .await
             .expect("the blocking task does not panic")
             .expect("hearth runs");
-        let (told, error) =
+        let (response, error) =
             (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-        let told =
-            serde_json::from_str(told.trim()).unwrap_or_else(|_| Value::String(error.into_owned()));
-        (told, output.status.success())
+        let response = serde_json::from_str(response.trim())
+            .unwrap_or_else(|_| Value::String(error.into_owned()));
+        (response, output.status.success())
     }
 
     /// Returns the directory that contains the configuration files and logs.
@@ -404,24 +404,24 @@ impl Deployment {
     /// # Panics
     /// Panics on timeout, with the remaining problem in the message.
     pub async fn until_healthy(&self) {
-        let missing = Mutex::new(String::new());
-        let look = || async {
-            let found = self.missing().await;
+        let last_problem = Mutex::new(String::new());
+        let check = || async {
+            let found = self.first_problem().await;
             let healthy = found.is_none();
-            *missing.lock().await = found.unwrap_or_default();
+            *last_problem.lock().await = found.unwrap_or_default();
             healthy.then_some(())
         };
         let waited = tokio::time::timeout(
             RECOVERY_TIMEOUT,
-            eventually_within(RECOVERY_TIMEOUT * 2, "a healthy deployment", look),
+            eventually_within(RECOVERY_TIMEOUT * 2, "a healthy deployment", check),
         );
         if waited.await.is_err() {
-            panic!("the deployment did not recover: {}", missing.lock().await);
+            panic!("the deployment did not recover: {}", last_problem.lock().await);
         }
     }
 
     /// Returns the first problem found, or `None` if the deployment is healthy.
-    async fn missing(&self) -> Option<String> {
+    async fn first_problem(&self) -> Option<String> {
         let (mut known, mut served) = (BTreeSet::new(), BTreeSet::new());
         for node in &self.nodes {
             let status = match node.status().await {

@@ -15,10 +15,10 @@ async fn two_users_who_open_a_direct_conversation_concurrently_get_the_same_one(
     for n in 0..10 {
         let [a, b] = [format!("a{n}"), format!("b{n}")];
         let (token_a, token_b) = (mesh.token(&a), mesh.token(&b));
-        let ask = |with: &str| json!({"kind": "direct", "user_id": with});
+        let request = |with: &str| json!({"kind": "direct", "user_id": with});
         let (one, two) = tokio::join!(
-            http::post(&near, "/v1/conversations", &token_a, ask(&b)),
-            http::post(&far, "/v1/conversations", &token_b, ask(&a)),
+            http::post(&near, "/v1/conversations", &token_a, request(&b)),
+            http::post(&far, "/v1/conversations", &token_b, request(&a)),
         );
         assert!(one.status < 300 && two.status < 300, "{} {}", one.body, two.body);
         assert_eq!(one.body["conversation_id"], two.body["conversation_id"]);
@@ -31,8 +31,8 @@ async fn a_direct_conversation_delivers_to_both_users_and_rejects_everyone_else(
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[1]));
     let (ann, bob, eve) = (mesh.token("ann"), mesh.token("bob"), mesh.token("eve"));
-    let mut at_far = Socket::session(&far, &bob).await;
-    let mut at_near = Socket::session(&near, &ann).await;
+    let mut bob_socket = Socket::session(&far, &bob).await;
+    let mut ann_socket = Socket::session(&near, &ann).await;
     let opened =
         http::post(&near, "/v1/conversations", &ann, json!({"kind": "direct", "user_id": "bob"}))
             .await;
@@ -43,18 +43,19 @@ async fn a_direct_conversation_delivers_to_both_users_and_rejects_everyone_else(
         "{}",
         opened.body
     );
-    assert_eq!(at_far.next_of("conversation.joined").await["conversation_id"], conversation);
-    at_far.send_message(&conversation, "1", "hello ann").await.unwrap();
-    assert_eq!(at_near.next_of("message.new").await["payload"]["body"], "hello ann");
+    assert_eq!(bob_socket.next_of("conversation.joined").await["conversation_id"], conversation);
+    bob_socket.send_message(&conversation, "1", "hello ann").await.unwrap();
+    assert_eq!(ann_socket.next_of("message.new").await["payload"]["body"], "hello ann");
 
     let path = format!("/v1/conversations/{conversation}/messages");
-    let peek = http::get(&near, &path, &eve).await;
-    assert_eq!((peek.status, peek.code()), (403, "not_a_member"));
-    let push = json!({"add": ["eve"]});
-    let pushed = http::post(&near, &format!("/v1/groups/{conversation}/members"), &ann, push).await;
-    assert!(pushed.status == 400 || pushed.status == 403, "{}", pushed.body);
-    let alone =
+    let read_by_eve = http::get(&near, &path, &eve).await;
+    assert_eq!((read_by_eve.status, read_by_eve.code()), (403, "not_a_member"));
+    let add_eve = json!({"add": ["eve"]});
+    let added =
+        http::post(&near, &format!("/v1/groups/{conversation}/members"), &ann, add_eve).await;
+    assert!(added.status == 400 || added.status == 403, "{}", added.body);
+    let with_self =
         http::post(&near, "/v1/conversations", &ann, json!({"kind": "direct", "user_id": "ann"}))
             .await;
-    assert_eq!((alone.status, alone.code()), (400, "bad_request"));
+    assert_eq!((with_self.status, with_self.code()), (400, "bad_request"));
 }

@@ -30,18 +30,18 @@ impl SmallDisk {
         None
     }
 
-    /// Fills the file system, leaving `but_mib` MiB free. Some space must remain, because a replica
-    /// that is writing at that moment would otherwise fail before it could report that the disk is
-    /// full.
-    fn fill(&self, but_mib: usize) {
-        let told =
+    /// Fills the file system, leaving `remaining_mib` MiB free. Some space must remain, because a
+    /// replica that is writing at that moment would otherwise fail before it could report that the
+    /// disk is full.
+    fn fill(&self, remaining_mib: usize) {
+        let output =
             Command::new("df").args(["--output=avail", "-B1"]).arg(&self.0).output().unwrap();
-        let told = String::from_utf8(told.stdout).unwrap();
-        let free: usize = told.lines().next_back().unwrap().trim().parse().unwrap();
-        fs::write(self.ballast(), vec![1; free - but_mib * MIB]).unwrap();
+        let output = String::from_utf8(output.stdout).unwrap();
+        let free: usize = output.lines().next_back().unwrap().trim().parse().unwrap();
+        fs::write(self.filler_file(), vec![1; free - remaining_mib * MIB]).unwrap();
     }
 
-    fn ballast(&self) -> PathBuf {
+    fn filler_file(&self) -> PathBuf {
         self.0.join("ballast")
     }
 }
@@ -54,8 +54,8 @@ impl Drop for SmallDisk {
 }
 
 fn statuses(mesh: &Mesh) -> Vec<Value> {
-    let told = mesh.must(&["region", "status", "--json"]);
-    told.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    let output = mesh.must(&["region", "status", "--json"]);
+    output.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 fn is_private(dir: &Path) -> bool {
@@ -94,8 +94,8 @@ async fn a_full_disk_rejects_writes_immediately_and_is_reported_until_space_is_f
     assert_eq!((refused.status, refused.code()), (503, "home_unavailable"), "{}", refused.body);
     // The error must come from the store. The edge's own timeout error after thirty seconds has a
     // different text.
-    let said = refused.body["detail"].as_str().unwrap();
-    assert!(said.contains("is full"), "{said}");
+    let detail = refused.body["detail"].as_str().unwrap();
+    assert!(detail.contains("is full"), "{detail}");
     let ready = http::request("GET", &admin, "/readyz", None, "").await.unwrap();
     assert_eq!(ready.status, 503);
     assert!(ready.body.to_string().contains("store: the disk of the replica"), "{}", ready.body);
@@ -114,14 +114,14 @@ async fn a_full_disk_rejects_writes_immediately_and_is_reported_until_space_is_f
     let search = || http::get(&base, "/v1/search?q=hello&limit=100", &token);
     search().await;
 
-    fs::remove_file(disk.ballast()).unwrap();
-    eventually("room", || {
+    fs::remove_file(disk.filler_file()).unwrap();
+    eventually("a write to succeed again", || {
         let answer = send(format!("full-{sends}"));
         async { Some(answer.await).filter(|answer| [200, 201].contains(&answer.status)) }
     })
     .await;
     let bodies = http::history(&base, &group, &token).await;
-    assert_eq!(bodies.len(), sends + 1, "each once");
+    assert_eq!(bodies.len(), sends + 1, "each message is stored exactly once");
     eventually("the index to catch up", || async {
         (search().await.body["hits"].as_array()?.len() == bodies.len().min(100)).then_some(())
     })
@@ -140,16 +140,16 @@ async fn a_full_disk_rejects_writes_immediately_and_is_reported_until_space_is_f
 struct FaultyDisk {
     image: tempfile::NamedTempFile,
     device: String,
-    at: PathBuf,
+    mount_point: PathBuf,
 }
 
 impl FaultyDisk {
     /// Creates and mounts the disk. Returns `None` and reports a skipped test if that is not
     /// possible.
-    fn mount(at: &Path) -> Option<Self> {
+    fn mount(mount_point: &Path) -> Option<Self> {
         let image = tempfile::NamedTempFile::new().unwrap();
         image.as_file().set_len(512 * MIB as u64).unwrap();
-        fs::create_dir(at).unwrap();
+        fs::create_dir(mount_point).unwrap();
         let file = image.path().to_str().unwrap().to_owned();
         let device = run("mkfs.ext4", &["-q", "-F", &file])
             .and_then(|_| run("losetup", &["--find", "--show", &file]));
@@ -157,27 +157,29 @@ impl FaultyDisk {
             test_cluster::skip("disk error tests require root, a loop device and mkfs.ext4");
             return None;
         };
-        let disk = Self { image, device: device.trim().to_owned(), at: at.to_owned() };
-        assert!(disk.is_mounted_again(), "{}", disk.device);
+        let disk =
+            Self { image, device: device.trim().to_owned(), mount_point: mount_point.to_owned() };
+        assert!(disk.try_mount(), "{}", disk.device);
         Some(disk)
     }
 
-    fn is_mounted_again(&self) -> bool {
-        let at = self.at.to_str().unwrap();
-        run("mount", &["-t", "ext4", "-o", "errors=remount-ro", &self.device, at]).is_some()
+    fn try_mount(&self) -> bool {
+        let mount_point = self.mount_point.to_str().unwrap();
+        run("mount", &["-t", "ext4", "-o", "errors=remount-ro", &self.device, mount_point])
+            .is_some()
     }
 
     /// Triggers a file system error, as if the kernel had found a damaged block.
-    fn err(&self) {
+    fn trigger_error(&self) {
         let name = self.device.trim_start_matches("/dev/");
         fs::write(format!("/sys/fs/ext4/{name}/trigger_fs_error"), "1").unwrap();
-        let error = fs::write(self.at.join("probe"), "x").unwrap_err();
+        let error = fs::write(self.mount_point.join("probe"), "x").unwrap_err();
         assert_eq!(error.kind(), std::io::ErrorKind::ReadOnlyFilesystem);
     }
 
     /// Unmounts, checks and remounts the disk, as an operator would.
     async fn repair(&self) {
-        run("umount", &["--lazy", self.at.to_str().unwrap()]).unwrap();
+        run("umount", &["--lazy", self.mount_point.to_str().unwrap()]).unwrap();
         eventually("e2fsck to succeed on the unused disk", || async {
             // Exit code 1 means that errors were corrected, and 8 that the device is still in use.
             let check = Command::new("e2fsck").args(["-f", "-y", &self.device]).output().unwrap();
@@ -185,17 +187,17 @@ impl FaultyDisk {
         })
         .await;
         assert_eq!(
-            fs::read_dir(&self.at).unwrap().count(),
+            fs::read_dir(&self.mount_point).unwrap().count(),
             0,
             "nothing may be written under the mount point"
         );
-        assert!(self.is_mounted_again());
+        assert!(self.try_mount());
     }
 }
 
 impl Drop for FaultyDisk {
     fn drop(&mut self) {
-        run("umount", &["--lazy", self.at.to_str().unwrap()]);
+        run("umount", &["--lazy", self.mount_point.to_str().unwrap()]);
         run("losetup", &["--detach", &self.device]);
         let _ = self.image.path();
     }
@@ -216,26 +218,26 @@ async fn a_read_only_disk_stops_one_replica_which_recovers_when_the_disk_is_repa
     let mesh = Mesh::up_on(dir);
     let (base, admin, token) = (mesh.edge(region), mesh.admin(region), mesh.token("ann"));
     let group = async |durability: &str| {
-        let what = json!({"name": durability, "members": [], "home_region": region, "durability": durability});
-        crate::make_group(&base, &token, what).await
+        let request = json!({"name": durability, "members": [], "home_region": region, "durability": durability});
+        crate::make_group(&base, &token, request).await
     };
-    let (here, everywhere) = (group("region").await, group("multi-region").await);
+    let (single_region, multi_region) = (group("region").await, group("multi-region").await);
     let send = async |to: &str, name: &str| {
         let message = json!({"conversation_id": to, "client_msg_id": name, "body": name});
         http::post(&base, "/v1/messages", &token, message).await
     };
-    assert_eq!(send(&here, "before").await.status, 201);
+    assert_eq!(send(&single_region, "before").await.status, 201);
 
-    disk.err();
-    let refused = send(&here, "beside").await;
+    disk.trigger_error();
+    let refused = send(&single_region, "beside").await;
     assert_eq!((refused.status, refused.code()), (503, "home_unavailable"), "{}", refused.body);
-    let said = refused.body["detail"].as_str().unwrap();
+    let detail = refused.body["detail"].as_str().unwrap();
     // The first writer gets the original I/O error.
-    let is_told =
-        ["Read-only file system", "Input/output error"].iter().any(|it| said.contains(it));
-    assert!(said.contains("cannot be written: ") && is_told, "{said}");
+    let has_io_error =
+        ["Read-only file system", "Input/output error"].iter().any(|it| detail.contains(it));
+    assert!(detail.contains("cannot be written: ") && has_io_error, "{detail}");
     assert_eq!(
-        send(&everywhere, "beside").await.status,
+        send(&multi_region, "beside").await.status,
         201,
         "two of three replicas accept the write"
     );
@@ -245,15 +247,16 @@ async fn a_read_only_disk_stops_one_replica_which_recovers_when_the_disk_is_repa
 
     disk.repair().await;
     eventually("the repaired disk to accept the write", || async {
-        let answer = send(&here, "beside").await;
+        let answer = send(&single_region, "beside").await;
         [200, 201].contains(&answer.status).then_some(())
     })
     .await;
-    for group in [&here, &everywhere] {
+    for group in [&single_region, &multi_region] {
         let messages = http::history(&base, group, &token).await;
         let bodies: Vec<_> = messages.iter().map(|message| &message["body"]).collect();
-        let wanted = if group == &here { vec!["before", "beside"] } else { vec!["beside"] };
-        assert_eq!(bodies, wanted, "each once");
+        let expected =
+            if group == &single_region { vec!["before", "beside"] } else { vec!["beside"] };
+        assert_eq!(bodies, expected, "each message is stored exactly once");
     }
     eventually("a ready region", || async {
         let ready = http::request("GET", &admin, "/readyz", None, "").await.unwrap();

@@ -31,7 +31,7 @@ struct Metric {
 }
 
 /// Parses [`LIST`] rather than linking it, so that this package builds without the product.
-fn listed() -> Vec<Metric> {
+fn listed_metrics() -> Vec<Metric> {
     struct Rows(Vec<Metric>);
     impl Visit<'_> for Rows {
         fn visit_expr_tuple(&mut self, tuple: &syn::ExprTuple) {
@@ -52,7 +52,7 @@ fn listed() -> Vec<Metric> {
 }
 
 /// Returns the metric names that appear as string literals in `text`.
-fn named(text: &str) -> BTreeSet<&str> {
+fn metric_names_in(text: &str) -> BTreeSet<&str> {
     let is_name = |word: &&str| {
         word.strip_prefix("hearth_")
             .is_some_and(|rest| !rest.is_empty() && !rest.starts_with("test_"))
@@ -64,7 +64,7 @@ fn named(text: &str) -> BTreeSet<&str> {
 #[test]
 fn every_metric_is_listed_with_its_type() {
     let files = files();
-    let metrics = listed();
+    let metrics = listed_metrics();
     let mut findings = Vec::new();
     let mut used = BTreeSet::new();
     for member in
@@ -72,7 +72,7 @@ fn every_metric_is_listed_with_its_type() {
     {
         for file in member.sources(&files).into_iter().filter(|file| *file != LIST) {
             let code: String = read(file).unwrap_or_default().split_whitespace().collect();
-            for name in named(&code) {
+            for name in metric_names_in(&code) {
                 used.insert(name.to_owned());
                 let Some(metric) = metrics.iter().find(|metric| metric.name == name) else {
                     findings.push(Finding::new(file, format!("{name} is not in {LIST}")));
@@ -99,9 +99,10 @@ fn every_metric_is_listed_with_its_type() {
 
 #[test]
 fn the_metrics_reference_is_current() {
-    let page = listed().iter().fold(INTRO.to_owned(), |page, Metric { name, kind, help }| {
-        format!("{page}| `{name}` | {kind} | {help} |\n")
-    });
+    let page =
+        listed_metrics().iter().fold(INTRO.to_owned(), |page, Metric { name, kind, help }| {
+            format!("{page}| `{name}` | {kind} | {help} |\n")
+        });
     if std::env::var("HEARTH_BLESS").is_ok_and(|value| value == "1") {
         std::fs::write(root().join(PAGE), &page).expect("the page is writable");
     }
@@ -115,5 +116,8 @@ fn the_metrics_reference_is_current() {
 fn metric_names_are_distinguished_from_other_strings() {
     let code =
         r#"counter!("hearth_a_total"); "hearth_"; "hearth_test_x"; "hearth_b{x}"; "hearth_c2""#;
-    assert_eq!(named(code).into_iter().collect::<Vec<_>>(), ["hearth_a_total", "hearth_c2"]);
+    assert_eq!(
+        metric_names_in(code).into_iter().collect::<Vec<_>>(),
+        ["hearth_a_total", "hearth_c2"]
+    );
 }

@@ -56,14 +56,15 @@ impl FromStr for HostPort {
 
     fn from_str(text: &str) -> Result<Self, InvalidHostPort> {
         let (host, port) = text.rsplit_once(':').ok_or(InvalidHostPort)?;
-        let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+        let ipv6_host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         // Reject a sign as in `+80`, which `parse` accepts.
-        let is_bare = port.bytes().all(|byte| byte.is_ascii_digit());
-        let port = port.parse().ok().filter(|port| *port != 0 && is_bare).ok_or(InvalidHostPort)?;
-        let host = bare.unwrap_or(host);
+        let is_all_digits = port.bytes().all(|byte| byte.is_ascii_digit());
+        let port =
+            port.parse().ok().filter(|port| *port != 0 && is_all_digits).ok_or(InvalidHostPort)?;
+        let host = ipv6_host.unwrap_or(host);
         if host.is_empty()
             || host.contains(char::is_whitespace)
-            || (bare.is_none() && host.contains(':'))
+            || (ipv6_host.is_none() && host.contains(':'))
         {
             return Err(InvalidHostPort);
         }
@@ -174,9 +175,9 @@ fn url_error(node: &NodeId, url: Option<&str>) -> Option<(&'static str, &'static
         }
         (NodeRole::Edge, Some(url)) => {
             let host = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
-            let bare =
+            let is_valid =
                 host.is_some_and(|host| !host.is_empty() && !host.contains(['/', '?', '#', ' ']));
-            (!bare).then_some((
+            (!is_valid).then_some((
                 "the url is not of the form http://host:port or https://host",
                 "remove anything after the host and port",
             ))
@@ -255,11 +256,8 @@ mod tests {
                 "unknown key \"port\" in [[node]]",
             ),
         ] {
-            let error_of = error_of(text);
-            assert!(
-                error_of.contains(wanted) && error_of.lines().count() == 1,
-                "{wanted}: {error_of}"
-            );
+            let error = error_of(text);
+            assert!(error.contains(wanted) && error.lines().count() == 1, "{wanted}: {error}");
         }
         let core = entry("eu-west/core/1", "mesh = \"a:1\"");
         assert!(

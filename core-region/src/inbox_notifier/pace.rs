@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// Interval between two notes (2,500 per second).
@@ -29,7 +29,7 @@ struct Last {
 impl Pace {
     /// Records that the core committed a message.
     pub(super) fn note_message(&self) {
-        self.last().message = Some(Instant::now());
+        self.0.lock().message = Some(Instant::now());
     }
 
     /// Waits until one more note may be sent. Frames that request one note at a time are served
@@ -44,16 +44,12 @@ impl Pace {
     }
 
     fn slot(&self, now: Instant, is_hurried: bool) -> Instant {
-        let mut last = self.last();
+        let mut last = self.0.lock();
         let is_quiet = last.message.is_none_or(|message| message + QUIET <= now);
         let gap = if is_quiet || is_hurried { GAP } else { GAP_BESIDE_MESSAGES };
         let earliest = now.checked_sub(SLACK).unwrap_or(now);
         let slot = last.note.map_or(now, |note| (note + gap).max(earliest));
         *last.note.insert(slot)
-    }
-
-    fn last(&self) -> MutexGuard<'_, Last> {
-        self.0.lock()
     }
 }
 
@@ -66,7 +62,7 @@ mod tests {
         let (pace, now) = (Pace::default(), Instant::now());
         let end = |notes, now| (0..notes).map(|_| pace.slot(now, false)).max().unwrap();
         assert_eq!(end(101, now), now + GAP * 100);
-        pace.last().message = Some(now);
+        pace.0.lock().message = Some(now);
         assert_eq!(end(10, now), now + GAP * 100 + GAP_BESIDE_MESSAGES * 10);
         assert_eq!(pace.slot(now, true), now + GAP * 101 + GAP_BESIDE_MESSAGES * 10);
         let later = now + QUIET;

@@ -26,12 +26,12 @@ use consumer::ConsumerContext;
 const NOTES_MAX: usize = 16_384;
 /// A frame switches to the higher rate when this many later frames are open. This is half the
 /// default of `consumer_frames_open`.
-const BEHIND_MAX: usize = 128;
+const LATER_FRAMES_MAX: usize = 128;
 
 /// The frames of one shard that still have rate-limited notes to send.
 pub(super) struct PacedFrames {
     pace: Arc<Pace>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     frames: Vec<Paced>,
 }
 
@@ -39,14 +39,14 @@ struct Paced {
     /// The conversations whose membership changes in this frame.
     conversations: Vec<ConversationId>,
     /// Cancelled when all notes of the frame have been sent.
-    all_left: CancellationToken,
-    is_hurried: Arc<AtomicBool>,
-    behind: usize,
+    all_sent: CancellationToken,
+    uses_higher_rate: Arc<AtomicBool>,
+    later_frames_open: usize,
 }
 
 impl PacedFrames {
     pub(super) fn new(pace: Arc<Pace>) -> Self {
-        Self { pace, room: Arc::new(Semaphore::new(NOTES_MAX)), frames: Vec::new() }
+        Self { pace, capacity: Arc::new(Semaphore::new(NOTES_MAX)), frames: Vec::new() }
     }
 
     /// Waits for capacity, then returns a future that sends the notes and resolves when all have a
@@ -58,39 +58,41 @@ impl PacedFrames {
         context: &ConsumerContext,
     ) -> impl Future<Output = ()> + Send + use<> {
         let permits = notes.len().min(NOTES_MAX);
-        if self.room.available_permits() < permits {
-            self.frames.iter().for_each(|paced| paced.is_hurried.store(true, Ordering::Relaxed));
+        if self.capacity.available_permits() < permits {
+            self.frames
+                .iter()
+                .for_each(|paced| paced.uses_higher_rate.store(true, Ordering::Relaxed));
         }
         // The semaphore is never closed.
-        let room = self.room.clone().acquire_many_owned(permits as u32).await;
+        let capacity = self.capacity.clone().acquire_many_owned(permits as u32).await;
         let changed = frame.changes.iter().filter(|change| change.event.changes_membership());
         let conversations = changed.map(|change| change.conversation).collect();
-        let (all_left, is_hurried) = (CancellationToken::new(), Arc::<AtomicBool>::default());
-        let unsent = all_left.clone().drop_guard();
+        let (all_sent, uses_higher_rate) = (CancellationToken::new(), Arc::<AtomicBool>::default());
+        let unsent = all_sent.clone().drop_guard();
         self.frames.push(Paced {
             conversations,
-            all_left,
-            is_hurried: is_hurried.clone(),
-            behind: 0,
+            all_sent,
+            uses_higher_rate: uses_higher_rate.clone(),
+            later_frames_open: 0,
         });
         let (pace, context) = (self.pace.clone(), context.clone());
         async move {
-            let mut answers = FuturesUnordered::new();
+            let mut responses = FuturesUnordered::new();
             // Later membership notes may overtake these. The recipient orders them by `at_ver`.
             for note in notes {
-                let mut turn = pin!(pace.turn(is_hurried.load(Ordering::Relaxed)));
+                let mut turn = pin!(pace.turn(uses_higher_rate.load(Ordering::Relaxed)));
                 loop {
                     tokio::select! {
                         biased;
-                        Some(()) = answers.next() => {}
+                        Some(()) = responses.next() => {}
                         () = &mut turn => break,
                     }
                 }
-                answers.push(request(&context, note));
+                responses.push(request(&context, note));
             }
             drop(unsent);
-            answers.collect::<()>().await;
-            drop(room);
+            responses.collect::<()>().await;
+            drop(capacity);
         }
     }
 
@@ -103,17 +105,22 @@ impl PacedFrames {
 
     /// Records that one more frame is open after the rate-limited frames.
     pub(super) fn note_open(&mut self) {
-        self.frames.retain(|paced| !paced.all_left.is_cancelled());
+        self.frames.retain(|paced| !paced.all_sent.is_cancelled());
         for paced in &mut self.frames {
-            paced.behind += 1;
-            paced.is_hurried.fetch_or(paced.behind >= BEHIND_MAX, Ordering::Relaxed);
+            paced.later_frames_open += 1;
+            paced
+                .uses_higher_rate
+                .fetch_or(paced.later_frames_open >= LATER_FRAMES_MAX, Ordering::Relaxed);
         }
     }
 
     /// Resolves when the membership notes for this frame's conversations have been sent.
-    pub(super) fn left(&self, frame: &LogFrame) -> impl Future<Output: Send> + Send + use<> {
-        let is_here = |id: &_| frame.changes.iter().any(|change| change.conversation == *id);
-        let paced = self.frames.iter().filter(|paced| paced.conversations.iter().any(is_here));
-        join_all(paced.map(|paced| paced.all_left.clone().cancelled_owned()))
+    pub(super) fn wait_until_sent(
+        &self,
+        frame: &LogFrame,
+    ) -> impl Future<Output: Send> + Send + use<> {
+        let is_in_frame = |id: &_| frame.changes.iter().any(|change| change.conversation == *id);
+        let paced = self.frames.iter().filter(|paced| paced.conversations.iter().any(is_in_frame));
+        join_all(paced.map(|paced| paced.all_sent.clone().cancelled_owned()))
     }
 }

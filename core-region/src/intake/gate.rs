@@ -33,12 +33,12 @@ pub(crate) fn may_feed(
     here: &NodeId,
     peer: &NodeId,
 ) -> bool {
-    let is_next = if here == owner {
+    let is_next_hop = if here == owner {
         peer.role == NodeRole::Core
     } else {
         peer.role == NodeRole::Edge && peer.region == here.region
     };
-    is_next && world.edge_serves(peer.region, shard.zone) == ServeDecision::Yes
+    is_next_hop && world.edge_serves(peer.region, shard.zone) == ServeDecision::Yes
 }
 
 /// Checks a frame on a feed stream, where a peer may only subscribe to future changes.
@@ -48,7 +48,7 @@ pub(crate) fn may_feed(
 pub(crate) fn check_feed(world: &World, shard: &ShardId, frame: &ToOwner) -> Result<(), Refusal> {
     match frame {
         ToOwner::Watch { conversation, after_ver: None, users, .. } if users.is_empty() => {
-            belongs(world, shard, conversation)
+            check_shard(world, shard, conversation)
         }
         ToOwner::Command { .. }
         | ToOwner::Query { .. }
@@ -88,18 +88,18 @@ pub(crate) fn check(
     if let ToOwner::Query { conversation, .. } | ToOwner::Watch { conversation, .. } = frame
         && conversation.kind == ConversationKind::Registry
     {
-        no_edges(peer.role)?;
+        reject_edges(peer.role)?;
     }
     match frame {
         ToOwner::Command { actor, conversation, command, .. } => {
-            belongs(world, shard, conversation)?;
+            check_shard(world, shard, conversation)?;
             match command {
                 Command::User(command) => {
-                    tenant_lives_here(world, shard, actor)?;
-                    user_names(world, conversation, actor, command)
+                    check_tenant_zone(world, shard, actor)?;
+                    check_user_command(world, conversation, actor, command)
                 }
                 Command::Mesh(command) => {
-                    no_edges(peer.role)?;
+                    reject_edges(peer.role)?;
                     if peer.role == NodeRole::Worker
                         && matches!(
                             command,
@@ -111,26 +111,26 @@ pub(crate) fn check(
                             "a worker may not move conversations",
                         ));
                     }
-                    mesh_names(world, shard, conversation, actor, command)
+                    check_mesh_command(world, shard, conversation, actor, command)
                 }
                 Command::Unknown(unknown) => Err(unknown_type("a command", unknown)),
             }
         }
         ToOwner::Query { actor, conversation, query, .. } => {
-            belongs(world, shard, conversation)?;
+            check_shard(world, shard, conversation)?;
             if matches!(query, Query::Entries { .. }) {
-                no_edges(peer.role)?;
+                reject_edges(peer.role)?;
             }
-            may_query(world, shard, conversation, actor.as_ref(), query)
+            check_query(world, shard, conversation, actor.as_ref(), query)
         }
         ToOwner::Watch { conversation, .. } => {
-            belongs(world, shard, conversation)?;
+            check_shard(world, shard, conversation)?;
             edges_only(peer.role, "only an edge may watch a conversation")
         }
         ToOwner::Signal { actor, conversation, .. } => {
-            belongs(world, shard, conversation)?;
+            check_shard(world, shard, conversation)?;
             edges_only(peer.role, "only an edge may send signals")?;
-            tenant_lives_here(world, shard, actor)
+            check_tenant_zone(world, shard, actor)
         }
         ToOwner::Unwatch { .. } | ToOwner::Unsupported { .. } | ToOwner::Unknown(_) => Ok(()),
     }
@@ -143,21 +143,21 @@ fn unknown_type(what: &str, unknown: &Unknown) -> Refusal {
     Refusal::new(ErrorCode::UnknownType, message)
 }
 
-fn may_query(
+fn check_query(
     world: &World,
     shard: &ShardId,
     conversation: &ConversationId,
     actor: Option<&Actor>,
     query: &Query,
 ) -> Result<(), Refusal> {
-    let own = conversation.kind == ConversationKind::User;
+    let is_user_stream = conversation.kind == ConversationKind::User;
     match (query, actor) {
         (Query::Unknown(unknown), _) => return Err(unknown_type("a query", unknown)),
         (Query::Inbox { .. } | Query::Recent { .. } | Query::ConversationCount, None) => {
             return Err(refuse(ErrorCode::BadRequest, "an inbox can only be read by its user"));
         }
         (Query::Inbox { .. } | Query::Recent { .. } | Query::ConversationCount, Some(_))
-            if !own =>
+            if !is_user_stream =>
         {
             return Err(refuse(ErrorCode::BadRequest, "an inbox query must target a user stream"));
         }
@@ -187,19 +187,21 @@ fn may_query(
             ));
         }
         (Query::Person { user }, Some(actor)) => {
-            tenant_lives_here(world, shard, actor)?;
-            return allows(world.user_stream_id(&actor.tenant, user) == Some(*conversation));
+            check_tenant_zone(world, shard, actor)?;
+            return require_supported(
+                world.user_stream_id(&actor.tenant, user) == Some(*conversation),
+            );
         }
         (Query::People { begins, .. }, Some(actor)) => {
-            tenant_lives_here(world, shard, actor)?;
+            check_tenant_zone(world, shard, actor)?;
             let letter = begins.chars().next();
             let directory = letter.and_then(|letter| world.directory_id(&actor.tenant, letter));
-            return allows(directory == Some(*conversation));
+            return require_supported(directory == Some(*conversation));
         }
     }
     let Some(actor) = actor else { return Ok(()) };
-    tenant_lives_here(world, shard, actor)?;
-    if own && world.user_stream_id(&actor.tenant, &actor.user) != Some(*conversation) {
+    check_tenant_zone(world, shard, actor)?;
+    if is_user_stream && world.user_stream_id(&actor.tenant, &actor.user) != Some(*conversation) {
         return Err(refuse(ErrorCode::NotFound, "no such conversation"));
     }
     Ok(())
@@ -212,27 +214,32 @@ fn refuse(code: ErrorCode, message: &str) -> Refusal {
 /// Checks that the conversation can be in this shard. A conversation can be in any shard with its
 /// zone and durability, and the owner redirects requests if it is in another one. User streams
 /// never move.
-fn belongs(world: &World, shard: &ShardId, conversation: &ConversationId) -> Result<(), Refusal> {
-    let born = conversation.shard;
-    let at_home = born == *shard;
-    let may_come = (born.zone, born.durability) == (shard.zone, shard.durability)
+fn check_shard(
+    world: &World,
+    shard: &ShardId,
+    conversation: &ConversationId,
+) -> Result<(), Refusal> {
+    let original_shard = conversation.shard;
+    let in_own_shard = original_shard == *shard;
+    let may_move_here = (original_shard.zone, original_shard.durability)
+        == (shard.zone, shard.durability)
         && conversation.kind != ConversationKind::User
-        && world.has_shard(&born);
-    if (at_home || may_come) && world.has_shard(shard) {
+        && world.has_shard(&original_shard);
+    if (in_own_shard || may_move_here) && world.has_shard(shard) {
         Ok(())
     } else {
         Err(refuse(ErrorCode::NotFound, "no such conversation"))
     }
 }
 
-fn edges_only(role: NodeRole, otherwise: &str) -> Result<(), Refusal> {
+fn edges_only(role: NodeRole, message: &str) -> Result<(), Refusal> {
     match role {
         NodeRole::Edge => Ok(()),
-        NodeRole::Core | NodeRole::Worker => Err(refuse(ErrorCode::Forbidden, otherwise)),
+        NodeRole::Core | NodeRole::Worker => Err(refuse(ErrorCode::Forbidden, message)),
     }
 }
 
-fn no_edges(role: NodeRole) -> Result<(), Refusal> {
+fn reject_edges(role: NodeRole) -> Result<(), Refusal> {
     match role {
         NodeRole::Core | NodeRole::Worker => Ok(()),
         NodeRole::Edge => Err(refuse(ErrorCode::Forbidden, "an edge may not send this request")),
@@ -241,7 +248,7 @@ fn no_edges(role: NodeRole) -> Result<(), Refusal> {
 
 /// Checks that the actor's tenant is in the shard's zone. A tenant of another zone gets the same
 /// error as for a conversation that does not exist.
-fn tenant_lives_here(world: &World, shard: &ShardId, actor: &Actor) -> Result<(), Refusal> {
+fn check_tenant_zone(world: &World, shard: &ShardId, actor: &Actor) -> Result<(), Refusal> {
     match world.tenancy(&actor.tenant) {
         Some(tenant) if tenant.zone == shard.zone => Ok(()),
         _ => Err(refuse(ErrorCode::NotFound, "no such conversation")),
@@ -250,13 +257,13 @@ fn tenant_lives_here(world: &World, shard: &ShardId, actor: &Actor) -> Result<()
 
 /// Checks that a user command applies to this conversation. A derived conversation ID must match
 /// the users in the command.
-fn user_names(
+fn check_user_command(
     world: &World,
     id: &ConversationId,
     actor: &Actor,
     command: &UserCommand,
 ) -> Result<(), Refusal> {
-    allows(match command {
+    require_supported(match command {
         UserCommand::CreateGroup { .. }
         | UserCommand::ChangeMembers { .. }
         | UserCommand::ChangeSettings(_)
@@ -282,50 +289,50 @@ fn user_names(
     })
 }
 
-/// Like [`user_names`], but for mesh commands. Moves are requested by nodes, not on behalf of a
-/// user.
-fn mesh_names(
+/// Like [`check_user_command`], but for mesh commands. Moves are requested by nodes, not on
+/// behalf of a user.
+fn check_mesh_command(
     world: &World,
     shard: &ShardId,
     id: &ConversationId,
     actor: &Actor,
     command: &MeshCommand,
 ) -> Result<(), Refusal> {
-    allows(match command {
+    require_supported(match command {
         MeshCommand::AcceptTransfer { .. } => id.kind != ConversationKind::User,
         MeshCommand::Move { to } => id.kind != ConversationKind::User && world.has_shard(to),
         MeshCommand::NoteJoined { .. }
         | MeshCommand::NoteLeft { .. }
         | MeshCommand::NoteActive { .. } => {
-            tenant_lives_here(world, shard, actor)?;
+            check_tenant_zone(world, shard, actor)?;
             world.user_stream_id(&actor.tenant, &actor.user) == Some(*id)
         }
         MeshCommand::Post(_) => {
-            tenant_lives_here(world, shard, actor)?;
+            check_tenant_zone(world, shard, actor)?;
             id.kind.has_roles()
         }
         MeshCommand::Remove { .. } => {
-            tenant_lives_here(world, shard, actor)?;
+            check_tenant_zone(world, shard, actor)?;
             id.kind.is_chat()
         }
         MeshCommand::NoteBlocked { user, .. } => {
-            tenant_lives_here(world, shard, actor)?;
+            check_tenant_zone(world, shard, actor)?;
             world.direct_id(&actor.tenant, &actor.user, user) == Some(*id)
         }
         MeshCommand::Write(_) if world.zone_table_id(shard.zone) == Some(*id) => true,
         MeshCommand::Write(write) => {
-            tenant_lives_here(world, shard, actor)?;
-            let own = world.user_stream_id(&actor.tenant, &actor.user);
-            [own, world.table_id(&actor.tenant, &write.table)].contains(&Some(*id))
+            check_tenant_zone(world, shard, actor)?;
+            let user_stream = world.user_stream_id(&actor.tenant, &actor.user);
+            [user_stream, world.table_id(&actor.tenant, &write.table)].contains(&Some(*id))
         }
         MeshCommand::NoteListed { letter, .. } => {
-            tenant_lives_here(world, shard, actor)?;
+            check_tenant_zone(world, shard, actor)?;
             world.directory_id(&actor.tenant, *letter) == Some(*id)
         }
     })
 }
 
-fn allows(allowed: bool) -> Result<(), Refusal> {
+fn require_supported(allowed: bool) -> Result<(), Refusal> {
     if allowed {
         Ok(())
     } else {
@@ -533,35 +540,36 @@ mod tests {
     #[test]
     fn cores_may_only_send_notes_to_the_stream_of_the_named_user() {
         let world = world();
-        let own = world.user_stream_id(&actor("closed").tenant, &actor("closed").user).unwrap();
-        let at_home = |peer: &str, frame: &ToOwner| {
-            check(&world, &own.shard, &node(peer), frame).err().map(|refusal| refusal.code)
+        let user_stream =
+            world.user_stream_id(&actor("closed").tenant, &actor("closed").user).unwrap();
+        let in_own_shard = |peer: &str, frame: &ToOwner| {
+            check(&world, &user_stream.shard, &node(peer), frame).err().map(|refusal| refusal.code)
         };
         let note = || MeshCommand::NoteLeft { conversation: group(shard(1)), at_ver: 1 };
-        assert_eq!(at_home("r1/core/1", &command("closed", own, note())), None);
+        assert_eq!(in_own_shard("r1/core/1", &command("closed", user_stream, note())), None);
         assert_eq!(
-            at_home("r1/edge/1", &command("closed", own, note())),
+            in_own_shard("r1/edge/1", &command("closed", user_stream, note())),
             Some(ErrorCode::Forbidden)
         );
         assert_eq!(
-            at_home("r1/core/1", &command("closed", own, draft())),
+            in_own_shard("r1/core/1", &command("closed", user_stream, draft())),
             Some(ErrorCode::BadRequest)
         );
-        let forged = ConversationId { unique: [9; 16], ..own };
+        let forged = ConversationId { unique: [9; 16], ..user_stream };
         assert_eq!(
-            at_home("r1/core/1", &command("closed", forged, note())),
+            in_own_shard("r1/core/1", &command("closed", forged, note())),
             Some(ErrorCode::BadRequest)
         );
-        let watch = ToOwner::watch_from_now(1, own);
-        assert_eq!(at_home("r1/core/1", &watch), Some(ErrorCode::Forbidden));
-        assert_eq!(at_home("r1/edge/1", &watch), None);
+        let watch = ToOwner::watch_from_now(1, user_stream);
+        assert_eq!(in_own_shard("r1/core/1", &watch), Some(ErrorCode::Forbidden));
+        assert_eq!(in_own_shard("r1/edge/1", &watch), None);
     }
 
     #[test]
     fn edges_cannot_read_tables_and_writes_must_target_the_named_table() {
         let world = world();
         let table = world.table_id(&actor("closed").tenant, "hooks").unwrap();
-        let allows =
+        let is_allowed =
             |peer, frame: &ToOwner| check(&world, &table.shard, &node(peer), frame).is_ok();
         let read = |query| ToOwner::Query { rid: 1, actor: None, conversation: table, query };
         let write = |name: &str| {
@@ -576,17 +584,20 @@ mod tests {
         };
         let entries = read(Query::Entries { prefix: "".into(), after: None, limit: 1 });
         for frame in [entries, read(Query::Changes { after_ver: 0, limit: 1 }), write("hooks")] {
-            assert!(allows("r1/core/1", &frame) && !allows("r1/edge/1", &frame), "{frame:?}");
+            assert!(
+                is_allowed("r1/core/1", &frame) && !is_allowed("r1/edge/1", &frame),
+                "{frame:?}"
+            );
         }
-        assert!(!allows("r1/edge/1", &ToOwner::watch_from_now(1, table)));
-        assert!(!allows("r1/core/1", &write("other")));
+        assert!(!is_allowed("r1/edge/1", &ToOwner::watch_from_now(1, table)));
+        assert!(!is_allowed("r1/core/1", &write("other")));
     }
 
     #[test]
     fn profile_changes_and_blocks_must_target_the_matching_conversation() {
         let world = world();
         let (ann, bob) = (actor("closed"), UserId::new("bob").unwrap());
-        let own = world.user_stream_id(&ann.tenant, &ann.user).unwrap();
+        let user_stream = world.user_stream_id(&ann.tenant, &ann.user).unwrap();
         let direct = world.direct_id(&ann.tenant, &ann.user, &bob).unwrap();
         let letter = world.directory_id(&ann.tenant, 'a').unwrap();
         let code = |peer: &str, id: ConversationId, command: Command| {
@@ -601,9 +612,9 @@ mod tests {
             MeshCommand::NoteListed { letter: 'a', display_name, since }.into()
         };
         let since = Some(StreamPosition::default());
-        assert_eq!(code("r1/edge/1", own, block(None)), None);
+        assert_eq!(code("r1/edge/1", user_stream, block(None)), None);
         assert_eq!(code("r1/edge/1", direct, block(since)), None);
-        assert_eq!(code("r1/edge/1", own, block(since)), Some(ErrorCode::BadRequest));
+        assert_eq!(code("r1/edge/1", user_stream, block(since)), Some(ErrorCode::BadRequest));
         assert_eq!(code("r1/edge/1", direct, block(None)), Some(ErrorCode::BadRequest));
         assert_eq!(code("r1/core/1", letter, note()), None);
         assert_eq!(code("r1/edge/1", letter, note()), Some(ErrorCode::Forbidden));

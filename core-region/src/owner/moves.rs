@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use conversation::log::LogFrame;
 use conversation::moving::{Mover, Offer};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tasks::Tasks;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -78,7 +78,7 @@ impl Moves {
     /// See [`Mover::may_redirect`]. If this returns `false`, check again when [`Moves::updates`]
     /// resolves.
     pub(crate) fn may_redirect(&self, conversation: &ConversationId, before: Slot) -> bool {
-        let mut shared = lock(&self.shared);
+        let mut shared = self.shared.lock();
         let allowed = shared.mover.may_redirect(conversation, before);
         shared.awaited |= !allowed;
         allowed
@@ -86,7 +86,7 @@ impl Moves {
 
     /// Makes [`Moves::updates`] resolve when the driver next makes progress.
     pub(crate) fn request_update(&self) {
-        lock(&self.shared).awaited = true;
+        self.shared.lock().awaited = true;
     }
 
     /// Resolves when a pending redirect may have become possible. Cancel safe.
@@ -96,10 +96,6 @@ impl Moves {
             std::future::pending::<()>().await;
         }
     }
-}
-
-fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
-    shared.lock()
 }
 
 struct Driver {
@@ -125,14 +121,14 @@ impl Driver {
             let slot = *log.committed.borrow();
             self.tail.go_to(Some(Position { epoch: log.epoch, slot }));
         }
-        lock(&self.shared).mover = Mover::new(log.shard, Some(self.tail.cursor()));
+        self.shared.lock().mover = Mover::new(log.shard, Some(self.tail.cursor()));
         // If the previous owner finished every move, the owner task was only waiting for the
         // cursor.
         self.wake_owner();
         let mut watermark = self.watermark.watermark();
         loop {
             let offers_wait = self.make_offers(*watermark.borrow_and_update());
-            let room = lock(&self.shared).mover.has_room();
+            let room = self.shared.lock().mover.has_room();
             let again_at = self.again_at;
             tokio::select! {
                 biased;
@@ -155,7 +151,7 @@ impl Driver {
     /// other offers are still waiting for replication.
     fn make_offers(&mut self, watermark: Slot) -> bool {
         let (ready, open, next): (Vec<Offer>, usize, Slot) = {
-            let mover = &mut lock(&self.shared).mover;
+            let mover = &mut self.shared.lock().mover;
             mover.reach(watermark);
             (mover.offers().collect(), mover.open(), mover.next_slot())
         };
@@ -193,11 +189,11 @@ impl Driver {
             Response::Answered(Ok(Answer::TransferAccepted { everywhere: true })) => {
                 tracing::info!(conversation = %offer.conversation, to = %offer.to, n = offer.n, "moved");
                 metrics::counter!("hearth_moves_total").increment(1);
-                lock(&self.shared).mover.transfer_accepted(offer.conversation, offer.n);
+                self.shared.lock().mover.transfer_accepted(offer.conversation, offer.n);
                 self.wake_owner();
             }
             Response::Answered(Ok(Answer::TransferAccepted { everywhere: false })) => {
-                lock(&self.shared).mover.arrived(offer.conversation, offer.n);
+                self.shared.lock().mover.arrived(offer.conversation, offer.n);
                 self.wake_owner();
                 self.again_at = Some(Instant::now() + OFFER_BACKOFF);
             }
@@ -215,14 +211,14 @@ impl Driver {
 
     fn take(&mut self, frame: &LogFrame) {
         if self.tail.advance(frame).is_some() {
-            lock(&self.shared).mover.take(frame);
+            self.shared.lock().mover.take(frame);
             self.wake_owner();
         }
     }
 
     /// Wakes the owner task if it is waiting for an update.
     fn wake_owner(&self) {
-        if std::mem::take(&mut lock(&self.shared).awaited) {
+        if std::mem::take(&mut self.shared.lock().awaited) {
             self.updates.send_modify(|updates| *updates += 1);
         }
     }
@@ -233,17 +229,17 @@ impl Driver {
         let rows = match self.tail.page().await {
             Page::Rows(rows) => rows,
             Page::Rebuilt(frame) => {
-                lock(&self.shared).mover.take_rebuilt(&frame);
+                self.shared.lock().mover.take_rebuilt(&frame);
                 return;
             }
             Page::RebuiltAll => {
-                lock(&self.shared).mover.skip_to(self.tail.cursor());
+                self.shared.lock().mover.skip_to(self.tail.cursor());
                 return self.wake_owner();
             }
         };
         for (_, frame) in rows {
             // The rest of the page is read again later.
-            if !lock(&self.shared).mover.has_room() {
+            if !self.shared.lock().mover.has_room() {
                 break;
             }
             match frame {
@@ -259,7 +255,7 @@ impl Driver {
     }
 
     async fn write_cursor(&mut self) {
-        let cursor = lock(&self.shared).mover.cursor();
+        let cursor = self.shared.lock().mover.cursor();
         self.tail.write_cursor(cursor).await;
     }
 }

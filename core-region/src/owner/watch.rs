@@ -66,7 +66,7 @@ impl Watches {
                 let shown_after =
                     if after.may_be_lost(entry.committed_epoch) { 0 } else { after.ver };
                 let view = entry.outline_after(self.region, shown_after);
-                let past = replay::Replay {
+                let request = replay::Replay {
                     to: outbox,
                     conversation,
                     generation,
@@ -74,7 +74,7 @@ impl Watches {
                     up_to_ver: head_ver,
                     view,
                 };
-                self.replay(past, committed);
+                self.replay(request, committed);
             }
             None | Some(_) => {
                 feed.watch(&outbox, conversation, head_ver, false);
@@ -82,13 +82,13 @@ impl Watches {
         }
     }
 
-    fn replay(&self, past: replay::Replay, committed: Slot) {
+    fn replay(&self, request: replay::Replay, committed: Slot) {
         let replay = replay::run(
             self.store.clone(),
             self.reading.clone(),
             self.projected.clone(),
             committed,
-            past,
+            request,
         );
         let replays = self.replays.clone();
         self.tasks.spawn("replay", async move {

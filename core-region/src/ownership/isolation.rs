@@ -28,34 +28,34 @@ const ISOLATION_POLL_INTERVAL: Duration = Duration::from_millis(200);
 ///
 /// `on_wait` is called with the owner if there is one to wait for.
 pub(super) async fn wait_while_isolated(
-    shared: &OwnershipOptions,
+    options: &OwnershipOptions,
     shard: ShardId,
     on_wait: impl Fn(NodeId),
 ) {
     let on_wait = &on_wait;
-    wait_while_outlived(shared, on_wait).await;
-    if is_connected_to_zone(shared, shard) {
+    wait_while_superseded(options, on_wait).await;
+    if is_connected_to_zone(options, shard) {
         return;
     }
     let reconnected = async {
-        while !is_connected_to_zone(shared, shard) {
+        while !is_connected_to_zone(options, shard) {
             tokio::time::sleep(ISOLATION_POLL_INTERVAL).await;
         }
     };
     tokio::select! {
         () = reconnected => {}
-        () = wait_for_lease_expiry(shared, shard, on_wait) => {}
+        () = wait_for_lease_expiry(options, shard, on_wait) => {}
     }
 }
 
 /// Waits while all other nodes reject this process because a newer instance of the same node is
 /// running. The store cannot distinguish the two, because they have the same node ID.
-async fn wait_while_outlived(shared: &OwnershipOptions, on_wait: &impl Fn(NodeId)) {
-    let Some(why) = shared.mesh.outlived() else { return };
+async fn wait_while_superseded(options: &OwnershipOptions, on_wait: &impl Fn(NodeId)) {
+    let Some(why) = options.mesh.outlived() else { return };
     tracing::warn!(why, "this process will not claim any shard");
-    on_wait(shared.node.clone());
-    while shared.mesh.outlived().is_some() {
-        tokio::time::sleep(poll_interval(shared.limits.lease.claim_wait())).await;
+    on_wait(options.node.clone());
+    while options.mesh.outlived().is_some() {
+        tokio::time::sleep(poll_interval(options.limits.lease.claim_wait())).await;
     }
 }
 
@@ -65,31 +65,31 @@ async fn wait_while_outlived(shared: &OwnershipOptions, on_wait: &impl Fn(NodeId
 /// It counts the nodes from which packets are currently arriving, not those considered alive. An
 /// isolated core declares its peers dead one by one, and the last remaining peer would make it
 /// appear connected.
-fn is_connected_to_zone(shared: &OwnershipOptions, shard: ShardId) -> bool {
+fn is_connected_to_zone(options: &OwnershipOptions, shard: ShardId) -> bool {
     fail::fail_point!("alone-is-enough", |_| true);
     placement::is_connected_to_zone(
-        &shared.world,
+        &options.world,
         shard.zone,
-        &shared.node,
-        &shared.mesh.active_peers(),
+        &options.node,
+        &options.mesh.active_peers(),
     )
 }
 
 /// Returns once the owner has not renewed its leases for a full lease duration.
 async fn wait_for_lease_expiry(
-    shared: &OwnershipOptions,
+    options: &OwnershipOptions,
     shard: ShardId,
     on_wait: &impl Fn(NodeId),
 ) {
-    let timing = shared.limits.lease;
+    let timing = options.limits.lease;
     let mut owner: Option<NodeId> = None;
-    let mut beats: HashMap<Nonce, Beat> = HashMap::new();
-    let mut silent_since = Instant::now();
+    let mut last_renewals: HashMap<Nonce, Beat> = HashMap::new();
+    let mut unchanged_since = Instant::now();
     loop {
-        let Some(holder) = owner_to_respect(shared, shard).await else { return };
+        let Some(holder) = owner_to_wait_for(options, shard).await else { return };
         // Check for recent packets, because an isolated core may not have declared the owner dead
         // yet.
-        if shared.mesh.active_peers().contains(&holder) {
+        if options.mesh.active_peers().contains(&holder) {
             return;
         }
         if owner.as_ref() != Some(&holder) {
@@ -101,21 +101,22 @@ async fn wait_for_lease_expiry(
             metrics::counter!("hearth_claims_withheld_total").increment(1);
             on_wait(holder.clone());
             owner = Some(holder.clone());
-            silent_since = Instant::now();
+            unchanged_since = Instant::now();
         }
-        if let Ok(leases) = shared.store.core_leases(shard.zone, holder.region).await {
+        if let Ok(leases) = options.store.core_leases(shard.zone, holder.region).await {
             let held = leases.into_iter().filter(|lease| lease.node == holder && !lease.broken);
-            let now: HashMap<_, _> = held.map(|lease| (lease.incarnation, lease.beat)).collect();
-            if now != beats {
-                beats = now;
-                silent_since = Instant::now();
-            } else if silent_since.elapsed() >= timing.claim_wait() {
+            let renewals: HashMap<_, _> =
+                held.map(|lease| (lease.incarnation, lease.beat)).collect();
+            if renewals != last_renewals {
+                last_renewals = renewals;
+                unchanged_since = Instant::now();
+            } else if unchanged_since.elapsed() >= timing.claim_wait() {
                 tracing::warn!(owner = %holder, "the owner's lease has expired, claiming the shard");
                 return;
             }
         } else {
             // A failed read is no evidence that the owner is dead.
-            silent_since = Instant::now();
+            unchanged_since = Instant::now();
         }
         tokio::time::sleep(poll_interval(timing.renewal())).await;
     }
@@ -126,20 +127,24 @@ fn poll_interval(renewal: Duration) -> Duration {
 }
 
 /// Returns whether the takeover itself waits for the owner's lease to expire.
-fn revokes(shared: &OwnershipOptions, shard: ShardId, lease: &Lease) -> bool {
+fn takeover_waits_for_lease(options: &OwnershipOptions, shard: ShardId, lease: &Lease) -> bool {
     let by_lease =
         shard.durability == Durability::MultiRegion && lease.fence_mode == FenceMode::Lease;
-    by_lease || lease.left_by(shard.durability, shared.node.region).is_some()
+    by_lease || lease.left_by(shard.durability, options.node.region).is_some()
 }
 
 /// Returns the owner recorded in the store, unless it is this core, it has released the shard, or
 /// the takeover waits for its lease anyway.
-async fn owner_to_respect(shared: &OwnershipOptions, shard: ShardId) -> Option<NodeId> {
+async fn owner_to_wait_for(options: &OwnershipOptions, shard: ShardId) -> Option<NodeId> {
     loop {
-        match shared.store.lease(shard).await {
-            Ok(lease) if lease.released.is_some() || revokes(shared, shard, &lease) => return None,
-            Ok(lease) => return lease.owner.filter(|owner| *owner != shared.node),
-            Err(_) => tokio::time::sleep(poll_interval(shared.limits.lease.renewal())).await,
+        match options.store.lease(shard).await {
+            Ok(lease)
+                if lease.released.is_some() || takeover_waits_for_lease(options, shard, &lease) =>
+            {
+                return None;
+            }
+            Ok(lease) => return lease.owner.filter(|owner| *owner != options.node),
+            Err(_) => tokio::time::sleep(poll_interval(options.limits.lease.renewal())).await,
         }
     }
 }

@@ -41,8 +41,8 @@ impl Marks {
                     // The term ended without draining.
                     let Ok(done) = done else { return };
                     let end = *committed.borrow();
-                    let all = projected.reach(end).await.is_ok();
-                    while all && self.write(Some(end), end).await.is_err() {
+                    let is_fully_projected = projected.reach(end).await.is_ok();
+                    while is_fully_projected && self.write(Some(end), end).await.is_err() {
                         tokio::time::sleep(RETRY).await;
                     }
                     let _ = done.send(());
@@ -50,31 +50,31 @@ impl Marks {
                 }
                 _ = checkpoint_tick.tick() => {
                     let (checkpoint, committed) = (projected.slot(), *committed.borrow());
-                    self.attempt(Some(checkpoint), committed).await;
+                    self.write_or_log(Some(checkpoint), committed).await;
                 }
                 _ = committed_tick.tick() => {
                     let committed = *committed.borrow();
-                    self.attempt(None, committed).await;
+                    self.write_or_log(None, committed).await;
                 }
             }
         }
     }
 
     /// Writes the marks. A failed write is retried at the next tick.
-    async fn attempt(&mut self, checkpoint: Option<Slot>, committed: Slot) {
+    async fn write_or_log(&mut self, checkpoint: Option<Slot>, committed: Slot) {
         if let Err(error) = self.write(checkpoint, committed).await {
             tracing::debug!(%error, "failed to write a shard mark");
         }
     }
 
     async fn write(&mut self, checkpoint: Option<Slot>, committed: Slot) -> Result<(), StoreError> {
-        let at = |slot| Position { epoch: self.epoch, slot };
-        let newer =
+        let position = |slot| Position { epoch: self.epoch, slot };
+        let is_newer =
             |written: Option<Slot>, slot: Slot| written.is_none_or(|written| written < slot);
-        let committed = Some(committed).filter(|slot| newer(self.committed, *slot));
-        let checkpoint = checkpoint.filter(|slot| newer(self.checkpoint, *slot));
+        let committed = Some(committed).filter(|slot| is_newer(self.committed, *slot));
+        let checkpoint = checkpoint.filter(|slot| is_newer(self.checkpoint, *slot));
         let write = async |mark: Mark, slot: Option<Slot>| match slot {
-            Some(slot) => self.store.write_mark(self.shard, &mark, at(slot)).await,
+            Some(slot) => self.store.write_mark(self.shard, &mark, position(slot)).await,
             None => Ok(()),
         };
         tokio::try_join!(write(Mark::Committed, committed), write(Mark::Checkpoint, checkpoint))?;

@@ -52,8 +52,8 @@ impl Pages {
         let ThreadPage { conversation, after, limit, head_seq, head_ver, .. } = *thread;
         // Read one extra message to determine whether there are more.
         let mut seqs = match after {
-            Some(after) => self.onwards(thread, after.saturating_add(1), limit + 1).await?,
-            None => self.backwards(thread, limit + 1).await?,
+            Some(after) => self.seqs_forward(thread, after.saturating_add(1), limit + 1).await?,
+            None => self.seqs_backward(thread, limit + 1).await?,
         };
         let has_more = seqs.len() > limit;
         if has_more {
@@ -67,18 +67,24 @@ impl Pages {
             message.is_some_and(|it| it.seq == thread.root || it.draft.thread == Some(thread.root))
         });
         let page = Page { from: 0, to: 0, has_more, forwards: after.is_some() };
-        let cut = page.cut(&mut messages);
-        let notes = self.notes_at(thread, &seqs).await?;
-        let shown = |notes: &MessageAnnotations| {
+        let is_truncated = page.cut(&mut messages);
+        let notes = self.annotations_of(thread, &seqs).await?;
+        let is_visible = |notes: &MessageAnnotations| {
             let mut messages = messages.iter().filter_map(|change| change.event.message());
             messages.any(|message| message.seq == notes.seq && !message.is_deleted())
         };
-        let notes = notes.into_iter().filter(shown).collect();
-        Ok(Answer::History { messages, head_seq, head_ver, has_more: has_more || cut, notes })
+        let notes = notes.into_iter().filter(is_visible).collect();
+        Ok(Answer::History {
+            messages,
+            head_seq,
+            head_ver,
+            has_more: has_more || is_truncated,
+            notes,
+        })
     }
 
     /// Returns the seqs of the thread's first `count` messages, starting at `from`.
-    async fn onwards(
+    async fn seqs_forward(
         &self,
         &ThreadPage { conversation, root, end, .. }: &ThreadPage,
         from: u64,
@@ -94,7 +100,7 @@ impl Pages {
 
     /// Returns the seqs of the thread's last `count` messages up to `end`. The store can only scan
     /// replies forward.
-    async fn backwards(
+    async fn seqs_backward(
         &self,
         &ThreadPage { conversation, root, end, .. }: &ThreadPage,
         count: usize,
@@ -127,16 +133,17 @@ impl Pages {
 
     /// Reads the annotations of these messages. The result may include those of other messages
     /// between them.
-    async fn notes_at(
+    async fn annotations_of(
         &self,
         ThreadPage { conversation, reader, .. }: &ThreadPage,
         seqs: &[u64],
     ) -> Result<Vec<MessageAnnotations>, StoreError> {
         let mut notes = Vec::new();
-        let near = |first: &u64, next: &u64| next - first < u64::from(HISTORY_PAGE_MAX);
+        let fits_one_read = |first: &u64, next: &u64| next - first < u64::from(HISTORY_PAGE_MAX);
         let mut rest = seqs;
         while let [first, ..] = rest {
-            let (run, later) = rest.split_at(rest.partition_point(|next| near(first, next)));
+            let (run, later) =
+                rest.split_at(rest.partition_point(|next| fits_one_read(first, next)));
             let last = run.last().unwrap_or(first);
             let read = || self.store.notes(*conversation, *first, *last, reader);
             notes.extend(retry_within(READ_TIMEOUT, read).await?);

@@ -104,7 +104,7 @@ pub(crate) struct Failover {
     world: Arc<World>,
     mesh: Mesh,
     store: Arc<dyn Store>,
-    look: Arc<Notify>,
+    poll_now: Arc<Notify>,
     known: watch::Receiver<FailedOver>,
 }
 
@@ -116,10 +116,10 @@ impl Failover {
         store: Arc<dyn Store>,
         tasks: &Tasks,
     ) -> Self {
-        let (known_out, known) = watch::channel(FailedOver::new());
-        let look = Arc::<Notify>::default();
-        let failover = Self { node, world, mesh, store, look, known };
-        tasks.spawn_until_stop("failover", failover.clone().watch(known_out));
+        let (known_tx, known) = watch::channel(FailedOver::new());
+        let poll_now = Arc::<Notify>::default();
+        let failover = Self { node, world, mesh, store, poll_now, known };
+        tasks.spawn_until_stop("failover", failover.clone().watch(known_tx));
         failover
     }
 
@@ -131,30 +131,32 @@ impl Failover {
         let zones: Vec<ZoneId> = self.zones().collect();
         let mut policy = Policy::default();
         loop {
-            let mut now = FailedOver::new();
+            let mut current = FailedOver::new();
             for zone in &zones {
                 match self.store.failed_over(*zone).await {
-                    Ok(regions) => now.extend(regions.into_iter().map(|region| (*zone, region))),
+                    Ok(regions) => {
+                        current.extend(regions.into_iter().map(|region| (*zone, region)))
+                    }
                     Err(error) => {
                         tracing::debug!(%error, zone = zone.0, "failed to read failover decisions, keeping the last known ones");
-                        now.extend(known.borrow().iter().filter(|(known, _)| known == zone));
+                        current.extend(known.borrow().iter().filter(|(known, _)| known == zone));
                     }
                 }
             }
             known.send_if_modified(|before| {
-                let changed = *before != now;
+                let changed = *before != current;
                 if changed {
-                    let regions: Vec<u16> = now.iter().map(|(_, region)| region.0).collect();
+                    let regions: Vec<u16> = current.iter().map(|(_, region)| region.0).collect();
                     tracing::info!(?regions, "failed-over regions changed");
-                    *before = now;
+                    *before = current;
                 }
                 changed
             });
             let failed_over = known.borrow().clone();
-            policy.look(&self, &failed_over).await;
+            policy.evaluate(&self, &failed_over).await;
             tokio::select! {
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
-                () = self.look.notified() => {}
+                () = self.poll_now.notified() => {}
             }
         }
     }
@@ -171,9 +173,9 @@ impl Failover {
     fn shards(&self, region: RegionId) -> Result<Vec<ShardId>, FailoverError> {
         let zones: Vec<ZoneId> = self.zones().collect();
         let homed = self.world.shards_homed_in(region).into_iter();
-        let concerned = homed
+        let affected = homed
             .filter(|shard| shard.durability == Durability::Region && zones.contains(&shard.zone));
-        let shards: Vec<ShardId> = concerned.collect();
+        let shards: Vec<ShardId> = affected.collect();
         if shards.is_empty() { Err(FailoverError::NothingToDo { region }) } else { Ok(shards) }
     }
 
@@ -181,15 +183,15 @@ impl Failover {
     pub(crate) async fn preview(&self, region: RegionId) -> Result<FailoverReport, FailoverError> {
         let shards = self.shards(region)?;
         let planned = self.is_alive(region);
-        let mut outlook = Vec::with_capacity(shards.len());
+        let mut estimates = Vec::with_capacity(shards.len());
         for shard in &shards {
-            outlook.push(if planned {
+            estimates.push(if planned {
                 self.nothing_missing(*shard).await?
             } else {
                 self.estimate(*shard).await?
             });
         }
-        Ok(FailoverReport { zones: Vec::new(), planned, shards: outlook })
+        Ok(FailoverReport { zones: Vec::new(), planned, shards: estimates })
     }
 
     /// Fails over the single-region shards of a region, and waits until other regions serve them.
@@ -204,35 +206,35 @@ impl Failover {
         accept_loss: bool,
     ) -> Result<FailoverReport, FailoverError> {
         let shards = self.shards(region)?;
-        let FailoverReport { planned, shards: mut outlook, .. } = self.preview(region).await?;
+        let FailoverReport { planned, shards: mut estimates, .. } = self.preview(region).await?;
         if !planned && !accept_loss {
-            return Err(FailoverError::WouldLose { region, shards: outlook });
+            return Err(FailoverError::WouldLose { region, shards: estimates });
         }
-        let zones = self.decide(&shards, region, true).await?;
+        let zones = self.record_decision(&shards, region, true).await?;
         tracing::warn!(region = region.0, planned, "failed over");
         let settled = tokio::select! {
-            settled = self.settled(&shards, |acting| acting != region) => settled,
+            settled = self.wait_for_owners(&shards, |acting| acting != region) => settled,
             // The operator has not accepted data loss. Cancelling is still possible, because no
             // shard is taken over before its leases expire.
-            () = self.lost(region), if planned && !accept_loss => {
-                self.decide(&shards, region, false).await?;
+            () = self.wait_until_lost(region), if planned && !accept_loss => {
+                self.record_decision(&shards, region, false).await?;
                 tracing::warn!(region = region.0, "region was lost during a planned failover, cancelling the failover");
-                let mut outlook = Vec::with_capacity(shards.len());
+                let mut estimates = Vec::with_capacity(shards.len());
                 for shard in &shards {
-                    outlook.push(self.estimate(*shard).await?);
+                    estimates.push(self.estimate(*shard).await?);
                 }
-                return Err(FailoverError::WouldLose { region, shards: outlook });
+                return Err(FailoverError::WouldLose { region, shards: estimates });
             }
         };
         let owners = settled?;
-        for (shard, owner) in outlook.iter_mut().zip(owners) {
+        for (shard, owner) in estimates.iter_mut().zip(owners) {
             shard.owner = owner;
         }
-        Ok(FailoverReport { zones, planned, shards: outlook })
+        Ok(FailoverReport { zones, planned, shards: estimates })
     }
 
     /// Resolves when the region has no live core.
-    async fn lost(&self, region: RegionId) {
+    async fn wait_until_lost(&self, region: RegionId) {
         let mut membership = self.mesh.membership();
         while self.is_alive(region) {
             if membership.changed().await.is_err() {
@@ -254,20 +256,24 @@ impl Failover {
         if !self.is_alive(region) {
             return Err(FailoverError::NotBack { region });
         }
-        self.caught_up(&shards, region).await?;
-        let zones = self.decide(&shards, region, false).await?;
+        self.wait_until_caught_up(&shards, region).await?;
+        let zones = self.record_decision(&shards, region, false).await?;
         tracing::warn!(region = region.0, "failed back");
-        self.settled(&shards, |acting| acting == region).await?;
-        let mut outlook = Vec::with_capacity(shards.len());
+        self.wait_for_owners(&shards, |acting| acting == region).await?;
+        let mut estimates = Vec::with_capacity(shards.len());
         for shard in shards {
-            outlook.push(self.nothing_missing(shard).await?);
+            estimates.push(self.nothing_missing(shard).await?);
         }
-        Ok(FailoverReport { zones, planned: true, shards: outlook })
+        Ok(FailoverReport { zones, planned: true, shards: estimates })
     }
 
     /// Waits until the region's followers are almost caught up, because a claim must read the
     /// remaining frames.
-    async fn caught_up(&self, shards: &[ShardId], region: RegionId) -> Result<(), FailoverError> {
+    async fn wait_until_caught_up(
+        &self,
+        shards: &[ShardId],
+        region: RegionId,
+    ) -> Result<(), FailoverError> {
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         loop {
             let mut lagging = Vec::new();
@@ -305,27 +311,27 @@ impl Failover {
         Ok(committed.0.saturating_sub(followed.0))
     }
 
-    async fn decide(
+    async fn record_decision(
         &self,
         shards: &[ShardId],
         region: RegionId,
-        over: bool,
+        is_failed_over: bool,
     ) -> Result<Vec<ZoneId>, FailoverError> {
         let mut zones: Vec<ZoneId> = shards.iter().map(|shard| shard.zone).collect();
         zones.dedup();
         for zone in &zones {
-            self.store.set_failed_over(*zone, region, over).await?;
+            self.store.set_failed_over(*zone, region, is_failed_over).await?;
         }
-        self.look.notify_one();
+        self.poll_now.notify_one();
         Ok(zones)
     }
 
-    /// Waits until the latest term of every shard is in a region that matches `is_there`. Returns
+    /// Waits until the latest term of every shard is in a region that matches `is_target`. Returns
     /// the owners.
-    async fn settled(
+    async fn wait_for_owners(
         &self,
         shards: &[ShardId],
-        is_there: impl Fn(RegionId) -> bool,
+        is_target: impl Fn(RegionId) -> bool,
     ) -> Result<Vec<Option<NodeId>>, FailoverError> {
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         loop {
@@ -335,7 +341,7 @@ impl Failover {
                 let lease = self.store.lease(*shard).await;
                 let served = lease.is_ok_and(|lease| {
                     owners.push(lease.owner.clone());
-                    lease.sealed && lease.acting.is_some_and(|acting| is_there(acting.region))
+                    lease.sealed && lease.acting.is_some_and(|acting| is_target(acting.region))
                 });
                 if !served {
                     waiting.push(*shard);
@@ -369,12 +375,12 @@ impl Failover {
         let order = placement::region_order(&self.world, &shard, &lost);
         let successor = order.into_iter().find(|region| lost.of_region(*region).next().is_some());
         let successor = successor.unwrap_or(self.node.region);
-        let there = self.store.at(successor);
+        let successor_store = self.store.at(successor);
         let lease = self.store.lease(shard).await?;
         let followed = followed(&self.store, shard, &lease.starts, successor).await?;
         let committed = acknowledged(&self.store, shard, &lease.starts, successor).await?;
-        let (end, last_ts_ms) = end(&there, shard, &lease, followed).await?;
-        let since_ms = last_ts_ms.max(there.fresh_as_of(shard, successor).await?);
+        let (end, last_ts_ms) = replicated_end(&successor_store, shard, &lease, followed).await?;
+        let since_ms = last_ts_ms.max(successor_store.fresh_as_of(shard, successor).await?);
         Ok(ShardLossEstimate {
             shard,
             owner: lease.owner,
@@ -397,7 +403,7 @@ impl Failover {
 
 /// Returns the end of the contiguous run of replicated rows that starts at `from`, and the
 /// timestamp of the last row.
-async fn end(
+async fn replicated_end(
     store: &Arc<dyn Store>,
     shard: ShardId,
     lease: &Lease,

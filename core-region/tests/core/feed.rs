@@ -42,8 +42,8 @@ async fn a_replayed_watch_continues_live_without_gaps_or_duplicates() {
     }
     assert_eq!(writing.await.unwrap(), 600);
     for (after, mut stream) in watches {
-        let fed = stream.deliveries(601 - usize::try_from(after).unwrap()).await;
-        assert_eq!(vers(&fed)[&id], (after + 1..=601).collect::<Vec<u64>>());
+        let deliveries = stream.deliveries(601 - usize::try_from(after).unwrap()).await;
+        assert_eq!(vers(&deliveries)[&id], (after + 1..=601).collect::<Vec<u64>>());
     }
 }
 
@@ -76,20 +76,20 @@ async fn a_slow_reader_receives_lagged_and_loses_nothing() {
             writer.answers(50).await;
         }
     }
-    let mut seen = 1;
+    let mut last_ver = 1;
     let mut lagged = 0;
-    while seen < 1_501 {
+    while last_ver < 1_501 {
         match slow.next().await.expect("the stream is open") {
             FromOwner::Feed { deliveries } => {
                 for delivery in deliveries {
-                    assert_eq!(delivery.change.ver, seen + 1);
-                    seen += 1;
+                    assert_eq!(delivery.change.ver, last_ver + 1);
+                    last_ver += 1;
                 }
             }
             FromOwner::Lagged { conversation } => {
                 lagged += 1;
                 assert_eq!(conversation, id);
-                slow.watch_again(id, seen).await;
+                slow.watch_again(id, last_ver).await;
             }
             FromOwner::Reply { result, .. } => assert!(result.is_ok()),
             other => panic!("{other:?}"),

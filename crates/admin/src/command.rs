@@ -56,7 +56,7 @@ impl Target {
     pub(crate) fn contains(&self, node: &NodeId) -> bool {
         match self {
             Self::Region(region) => node.region == *region,
-            Self::Node(own) => own == node,
+            Self::Node(target) => target == node,
         }
     }
 }

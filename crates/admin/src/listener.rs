@@ -80,7 +80,7 @@ impl Admin {
         let tasks = Tasks::new("admin");
         let router = router(&options, &tasks);
         tasks.spawn("serve", serve(options.listener, router, tasks.stopping()));
-        tasks.spawn("upkeep", upkeep(tasks.stopping()));
+        tasks.spawn_until_stop("upkeep", upkeep());
         Ok(Self { addr, tasks })
     }
 
@@ -152,14 +152,12 @@ fn ready(readiness: Readiness) -> impl IntoResponse {
     (status, Json(readiness))
 }
 
-async fn upkeep(stop: CancellationToken) {
+async fn upkeep() {
     let mut tick = tokio::time::interval(UPKEEP);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            _ = tick.tick() => telemetry::metrics().run_upkeep(),
-        }
+        tick.tick().await;
+        telemetry::metrics().run_upkeep();
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER;
@@ -62,8 +63,7 @@ pub fn remove_temp_files(folder: &Path) -> io::Result<()> {
 /// # Errors
 /// Returns any I/O error, for example if the file does not exist.
 pub fn is_exposed(path: &Path) -> io::Result<bool> {
-    let metadata = fs::metadata(path)?;
-    Ok(others_may_read(&metadata))
+    Ok(fs::metadata(path)?.permissions().mode() & 0o077 != 0)
 }
 
 /// A file that does not have its final name yet. It is deleted on drop.
@@ -74,11 +74,12 @@ struct TempFile {
 impl TempFile {
     fn write(path: &Path, content: &[u8]) -> io::Result<Self> {
         let folder = folder_of(path);
-        private_folder(folder)?;
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
         let mut name = [0; 8];
         getrandom::fill(&mut name).map_err(|error| io::Error::other(error.to_string()))?;
         let temp = Self { path: folder.join(format!("{TEMP_PREFIX}{}", HEXLOWER.encode(&name))) };
-        let mut file = new_private(&temp.path)?;
+        let mut file =
+            fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp.path)?;
         file.write_all(content)?;
         file.sync_all()?;
         Ok(temp)
@@ -104,39 +105,6 @@ fn folder_of(path: &Path) -> &Path {
 /// Syncs the parent directory, which makes the name of a new file durable.
 fn sync(path: &Path) -> io::Result<()> {
     fs::File::open(folder_of(path))?.sync_all()
-}
-
-#[cfg(unix)]
-fn private_folder(folder: &Path) -> io::Result<()> {
-    use std::os::unix::fs::DirBuilderExt;
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
-}
-
-#[cfg(unix)]
-fn new_private(path: &Path) -> io::Result<fs::File> {
-    use std::os::unix::fs::OpenOptionsExt;
-    fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
-}
-
-#[cfg(unix)]
-fn others_may_read(metadata: &fs::Metadata) -> bool {
-    use std::os::unix::fs::PermissionsExt;
-    metadata.permissions().mode() & 0o077 != 0
-}
-
-#[cfg(not(unix))]
-fn private_folder(folder: &Path) -> io::Result<()> {
-    fs::create_dir_all(folder)
-}
-
-#[cfg(not(unix))]
-fn new_private(path: &Path) -> io::Result<fs::File> {
-    fs::File::create_new(path)
-}
-
-#[cfg(not(unix))]
-fn others_may_read(_: &fs::Metadata) -> bool {
-    false
 }
 
 #[cfg(test)]

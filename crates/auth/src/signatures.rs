@@ -10,7 +10,7 @@ use std::sync::Arc;
 use jsonwebtoken::errors::Error;
 use jsonwebtoken::{Algorithm, Validation};
 use lru::LruCache;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::de::IgnoredAny;
 use sha2::{Digest, Sha256};
 
@@ -37,15 +37,11 @@ impl SignatureCache {
     /// Verifies that `token` was signed with `key`.
     pub(crate) fn check(&self, token: &str, key: &Key) -> Result<(), Error> {
         let signed = Sha256::new_with_prefix(key.fingerprint).chain_update(token).finalize().into();
-        if self.lock().get::<CacheKey>(&signed).is_none() {
+        if self.0.lock().get::<CacheKey>(&signed).is_none() {
             jsonwebtoken::decode::<IgnoredAny>(token, &key.key, &signature_only(key.algorithm))?;
-            self.lock().put(signed, ());
+            self.0.lock().put(signed, ());
         }
         Ok(())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, LruCache<CacheKey, ()>> {
-        self.0.lock()
     }
 }
 
@@ -73,7 +69,7 @@ mod tests {
             move |token: &str, issuer: &DevIssuer| {
                 let keys = Jwks::single(issuer.public_key());
                 let key = keys.find(Some(&issuer.public_key().kid())).unwrap();
-                (signatures.check(token, key).is_ok(), signatures.lock().len())
+                (signatures.check(token, key).is_ok(), signatures.0.lock().len())
             }
         };
         let tenant = "demo".parse().unwrap();

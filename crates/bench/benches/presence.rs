@@ -2,7 +2,7 @@
 //! time. There are 200 edges in 5 regions and 100,000 users. Each user is watched by 20 others, and
 //! 1 % of the users change state every second.
 //!
-//! `cargo run -p hearth-conversation --example presence`
+//! `cargo bench -p hearth-bench -- presence`
 //!
 //! Prints the bytes per change and subscribed edge, and the delivery latency. The bytes are those
 //! sent between machines: length-prefixed frames, plus one QUIC packet per write. As in the edge, a
@@ -58,14 +58,14 @@ enum Message {
 
 struct Edge {
     devices: Devices,
-    asked: Subscription,
+    subscription: Subscription,
 }
 
 #[derive(Default)]
 struct Traffic {
     bytes: usize,
     packets: usize,
-    late_ms: Vec<u64>,
+    latencies_ms: Vec<u64>,
 }
 
 impl Traffic {
@@ -77,16 +77,19 @@ impl Traffic {
     }
 
     fn print(mut self, name: &str, changes: usize) {
-        self.late_ms.sort_unstable();
-        let (heard, bytes) = (self.late_ms.len(), self.bytes as f64);
-        let at = |share: f64| self.late_ms[((heard - 1) as f64 * share) as usize];
-        println!("{name}: each change was delivered to {:.1} edges", heard as f64 / changes as f64);
+        self.latencies_ms.sort_unstable();
+        let (deliveries, bytes) = (self.latencies_ms.len(), self.bytes as f64);
+        let percentile = |share: f64| self.latencies_ms[((deliveries - 1) as f64 * share) as usize];
+        println!(
+            "{name}: each change was delivered to {:.1} edges",
+            deliveries as f64 / changes as f64
+        );
         println!(
             "  {:.1} bytes per change and edge, {} packets",
-            bytes / heard as f64,
+            bytes / deliveries as f64,
             self.packets
         );
-        println!("  delivered after {} ms (p50), {} ms (p99)", at(0.5), at(0.99));
+        println!("  delivered after {} ms (p50), {} ms (p99)", percentile(0.5), percentile(0.99));
     }
 }
 
@@ -97,32 +100,40 @@ struct WithoutHubs {
     /// Queued changes and their times, by sending and receiving edge.
     waiting: BTreeMap<(usize, usize), Vec<(u64, Presence)>>,
     ready: HashMap<(usize, usize), u64>,
-    counted: Traffic,
+    traffic: Traffic,
 }
 
 impl WithoutHubs {
-    fn report_local(&mut self, from: usize, user: &TenantUser, (since_ms, how): (u64, Presence)) {
+    fn report_local(
+        &mut self,
+        from: usize,
+        user: &TenantUser,
+        (since_ms, presence): (u64, Presence),
+    ) {
         for to in self.watching.get(user).into_iter().flatten() {
-            self.waiting.entry((from, *to)).or_default().push((since_ms, how));
+            self.waiting.entry((from, *to)).or_default().push((since_ms, presence));
         }
     }
 
     fn write(&mut self, now_ms: u64) {
-        let Self { waiting, ready, counted, .. } = self;
+        let Self { waiting, ready, traffic, .. } = self;
         waiting.retain(|&(from, to), changes| {
             if ready.get(&(from, to)).is_some_and(|ready| *ready > now_ms) {
                 return true;
             }
             ready.insert((from, to), now_ms + PACE_MS);
-            let is_near = region_of(from) == region_of(to);
-            let way_ms = if is_near { WITHIN_REGION_MS } else { BETWEEN_REGIONS_MS };
-            counted.late_ms.extend(changes.iter().map(|(since, _)| now_ms + way_ms - since));
+            let is_same_region = region_of(from) == region_of(to);
+            let one_way_ms = if is_same_region { WITHIN_REGION_MS } else { BETWEEN_REGIONS_MS };
+            traffic
+                .latencies_ms
+                .extend(changes.iter().map(|(since, _)| now_ms + one_way_ms - since));
             if from != to {
                 // Users are identified by subscription number, and each edge subscribes to about
                 // ten thousand.
-                let users = changes.iter().map(|(since, how)| (*since as u32 % 10_000, *how));
+                let users =
+                    changes.iter().map(|(since, presence)| (*since as u32 % 10_000, *presence));
                 let frame = FromPresenceHub::Changed { users: users.collect(), privacy: vec![] };
-                counted.write(frame.to_bytes().len() + FRAME_HEAD_BYTES);
+                traffic.write(frame.to_bytes().len() + FRAME_HEAD_BYTES);
             }
             false
         });
@@ -134,15 +145,15 @@ struct Mesh {
     edges: Vec<Edge>,
     hubs: Vec<Hub>,
     /// The subscriptions of each region's hub at every other hub.
-    between: BTreeMap<(usize, usize), Subscription>,
+    hub_subscriptions: BTreeMap<(usize, usize), Subscription>,
     /// Earliest time at which each stream may be written again.
     ready: HashMap<(usize, StreamId, bool), u64>,
     /// Streams for which a hub may have pending updates.
     touched: BTreeSet<(usize, StreamId)>,
-    flying: BTreeMap<(u64, u64), Message>,
+    in_flight: BTreeMap<(u64, u64), Message>,
     sent: u64,
     changed: HashMap<TenantUser, (u64, Presence)>,
-    counted: Traffic,
+    traffic: Traffic,
     control: WithoutHubs,
 }
 
@@ -155,15 +166,15 @@ fn user(n: usize) -> TenantUser {
 }
 
 /// Returns the stream on which a hub serves an edge or the hub of another region.
-fn stream(at: Receiver) -> StreamId {
-    StreamId(match at {
+fn stream(peer: Receiver) -> StreamId {
+    StreamId(match peer {
         Receiver::Edge(edge) => edge as u64,
         Receiver::Hub(region, _) => (EDGES + region) as u64,
     })
 }
 
 /// Returns the peer on a stream of `hub`. This is the inverse of `stream`.
-fn reader(hub: usize, stream: StreamId) -> Receiver {
+fn peer_of(hub: usize, stream: StreamId) -> Receiver {
     match usize::try_from(stream.0).unwrap() {
         edge if edge < EDGES => Receiver::Edge(edge),
         other => Receiver::Hub(other - EDGES, hub),
@@ -172,89 +183,90 @@ fn reader(hub: usize, stream: StreamId) -> Receiver {
 
 impl Mesh {
     fn new() -> Self {
-        let edge = |_| Edge { devices: Devices::default(), asked: Subscription::default() };
+        let edge = |_| Edge { devices: Devices::default(), subscription: Subscription::default() };
         let mut hubs: Vec<Hub> = (0..REGIONS).map(|_| Hub::default()).collect();
-        let mut between = BTreeMap::new();
+        let mut hub_subscriptions = BTreeMap::new();
         let node: NodeId = "r1/edge/1".parse().unwrap();
         for edge in 0..EDGES {
             hubs[region_of(edge)].begin(stream(Receiver::Edge(edge)), node.clone(), true);
         }
-        for here in 0..REGIONS {
-            hubs[here].settle(true);
-            for there in (0..REGIONS).filter(|there| *there != here) {
-                hubs[there].begin(stream(Receiver::Hub(here, there)), node.clone(), false);
-                between.insert((here, there), Subscription::default());
+        for local in 0..REGIONS {
+            hubs[local].settle(true);
+            for remote in (0..REGIONS).filter(|remote| *remote != local) {
+                hubs[remote].begin(stream(Receiver::Hub(local, remote)), node.clone(), false);
+                hub_subscriptions.insert((local, remote), Subscription::default());
             }
         }
         Self {
             now_ms: 0,
             edges: (0..EDGES).map(edge).collect(),
             hubs,
-            between,
+            hub_subscriptions,
             ready: HashMap::new(),
             touched: BTreeSet::new(),
-            flying: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             sent: 0,
             changed: HashMap::new(),
-            counted: Traffic::default(),
+            traffic: Traffic::default(),
             control: WithoutHubs::default(),
         }
     }
 
-    fn is_ready(&self, hub: usize, at: Receiver, to_hub: bool) -> bool {
-        self.ready.get(&(hub, stream(at), to_hub)).is_none_or(|ready| *ready <= self.now_ms)
+    fn is_ready(&self, hub: usize, peer: Receiver, to_hub: bool) -> bool {
+        self.ready.get(&(hub, stream(peer), to_hub)).is_none_or(|ready| *ready <= self.now_ms)
     }
 
-    fn send(&mut self, hub: usize, at: Receiver, messages: Vec<(Message, usize)>) {
+    fn send(&mut self, hub: usize, peer: Receiver, messages: Vec<(Message, usize)>) {
         let to_hub = matches!(messages.first(), Some((Message::Request(..), _)));
-        let (pace_ms, way_ms) = match at {
+        let (pace_ms, one_way_ms) = match peer {
             Receiver::Edge(_) if !to_hub => (SPREAD_PACE_MS, WITHIN_REGION_MS),
             Receiver::Edge(_) => (PACE_MS, WITHIN_REGION_MS),
             Receiver::Hub(..) => (PACE_MS, BETWEEN_REGIONS_MS),
         };
         let bytes: usize = messages.iter().map(|(_, bytes)| bytes + FRAME_HEAD_BYTES).sum();
-        self.counted.write(bytes);
-        self.ready.insert((hub, stream(at), to_hub), self.now_ms + pace_ms);
+        self.traffic.write(bytes);
+        self.ready.insert((hub, stream(peer), to_hub), self.now_ms + pace_ms);
         for (message, _) in messages {
             self.sent += 1;
-            self.flying.insert((self.now_ms + way_ms, self.sent), message);
+            self.in_flight.insert((self.now_ms + one_way_ms, self.sent), message);
         }
     }
 
-    fn ask(&mut self, hub: usize, at: Receiver, frames: Vec<ToPresenceHub>) {
-        let asked = frames.into_iter().map(|frame| {
+    fn send_requests(&mut self, hub: usize, peer: Receiver, frames: Vec<ToPresenceHub>) {
+        let requests = frames.into_iter().map(|frame| {
             let bytes = frame.to_bytes().len();
-            (Message::Request(hub, stream(at), frame), bytes)
+            (Message::Request(hub, stream(peer), frame), bytes)
         });
-        let asked: Vec<_> = asked.collect();
-        if !asked.is_empty() {
-            self.send(hub, at, asked);
+        let requests: Vec<_> = requests.collect();
+        if !requests.is_empty() {
+            self.send(hub, peer, requests);
         }
     }
 
     fn write(&mut self) {
         for edge in 0..EDGES {
-            let (hub, at) = (region_of(edge), Receiver::Edge(edge));
-            if self.is_ready(hub, at, true) {
-                let Edge { devices, asked } = &mut self.edges[edge];
+            let (hub, peer) = (region_of(edge), Receiver::Edge(edge));
+            if self.is_ready(hub, peer, true) {
+                let Edge { devices, subscription } = &mut self.edges[edge];
                 let due = devices.take_due(self.now_ms);
-                for (user, how, _) in &due {
+                for (user, presence, _) in &due {
                     if let Some((since, _)) = self.changed.get(user) {
-                        self.control.report_local(edge, user, (*since, *how));
+                        self.control.report_local(edge, user, (*since, *presence));
                     }
                 }
-                let mut told = due.into();
-                let first_frame = (!VecDeque::is_empty(&told))
-                    .then(|| devices::next_report_frame(&mut told, false));
-                let frames = first_frame.into_iter().chain(asked.frame()).collect();
-                self.ask(hub, at, frames);
+                let mut reports = due.into();
+                let first_frame = (!VecDeque::is_empty(&reports))
+                    .then(|| devices::next_report_frame(&mut reports, false));
+                let frames = first_frame.into_iter().chain(subscription.frame()).collect();
+                self.send_requests(hub, peer, frames);
             }
         }
-        for (here, there) in self.between.keys().copied().collect::<Vec<_>>() {
-            let at = Receiver::Hub(here, there);
-            if self.is_ready(there, at, true) {
-                let frame = self.between.get_mut(&(here, there)).and_then(Subscription::frame);
-                self.ask(there, at, frame.into_iter().collect());
+        for (local, remote) in self.hub_subscriptions.keys().copied().collect::<Vec<_>>() {
+            let peer = Receiver::Hub(local, remote);
+            if self.is_ready(remote, peer, true) {
+                let frame =
+                    self.hub_subscriptions.get_mut(&(local, remote)).and_then(Subscription::frame);
+                self.send_requests(remote, peer, frame.into_iter().collect());
             }
         }
         for hub in 0..REGIONS {
@@ -262,8 +274,8 @@ impl Mesh {
             self.touched.extend(touched.into_iter().map(|stream| (hub, stream)));
         }
         for (hub, to) in self.touched.clone() {
-            let at = reader(hub, to);
-            if !self.is_ready(hub, at, false) {
+            let peer = peer_of(hub, to);
+            if !self.is_ready(hub, peer, false) {
                 continue;
             }
             let PresenceBatch { users, privacy } =
@@ -274,29 +286,30 @@ impl Mesh {
             }
             let frame = FromPresenceHub::Changed { users, privacy };
             let bytes = frame.to_bytes().len();
-            self.send(hub, at, vec![(Message::Response(at, frame), bytes)]);
+            self.send(hub, peer, vec![(Message::Response(peer, frame), bytes)]);
         }
     }
 
     fn deliver(&mut self) {
-        while let Some(first) = self.flying.first_entry().filter(|next| next.key().0 <= self.now_ms)
+        while let Some(first) =
+            self.in_flight.first_entry().filter(|next| next.key().0 <= self.now_ms)
         {
             match first.remove() {
-                Message::Request(hub, from, frame) => self.asked(hub, from, frame),
-                Message::Response(at, FromPresenceHub::Changed { users, .. }) => {
-                    self.heard(at, users)
+                Message::Request(hub, from, frame) => self.handle_request(hub, from, frame),
+                Message::Response(peer, FromPresenceHub::Changed { users, .. }) => {
+                    self.handle_changes(peer, users)
                 }
                 Message::Response(..) => unreachable!("hubs only send changes"),
             }
         }
     }
 
-    fn asked(&mut self, hub: usize, from: StreamId, frame: ToPresenceHub) {
+    fn handle_request(&mut self, hub: usize, from: StreamId, frame: ToPresenceHub) {
         match frame {
             ToPresenceHub::Update { users, .. } => {
                 users
                     .into_iter()
-                    .for_each(|(user, how)| self.hubs[hub].report_local(from, user, how));
+                    .for_each(|(user, presence)| self.hubs[hub].report_local(from, user, presence));
             }
             ToPresenceHub::Watch { users } => {
                 let others = (0..REGIONS).filter(|other| *other != hub);
@@ -305,7 +318,10 @@ impl Mesh {
                     let regions = others.iter().map(|other| RegionId(*other as u16));
                     if self.hubs[hub].watch(from, number, user.clone(), regions) {
                         for other in &others {
-                            self.between.get_mut(&(hub, *other)).unwrap().watch(user.clone());
+                            self.hub_subscriptions
+                                .get_mut(&(hub, *other))
+                                .unwrap()
+                                .watch(user.clone());
                         }
                     }
                 }
@@ -314,23 +330,23 @@ impl Mesh {
         }
     }
 
-    fn heard(&mut self, at: Receiver, users: Vec<(u32, Presence)>) {
-        match at {
+    fn handle_changes(&mut self, peer: Receiver, users: Vec<(u32, Presence)>) {
+        match peer {
             Receiver::Edge(edge) => {
-                for (number, how) in users {
-                    let user = self.edges[edge].asked.user(number).unwrap();
+                for (number, presence) in users {
+                    let user = self.edges[edge].subscription.user(number).unwrap();
                     if let Some((since, now)) = self.changed.get(user)
-                        && *now == how
+                        && *now == presence
                     {
-                        self.counted.late_ms.push(self.now_ms - since);
+                        self.traffic.latencies_ms.push(self.now_ms - since);
                     }
                 }
             }
-            Receiver::Hub(here, there) => {
-                let asked = &self.between[&(here, there)];
-                for (number, how) in users {
-                    let user = asked.user(number).unwrap();
-                    self.hubs[here].report_remote(RegionId(there as u16), user, how);
+            Receiver::Hub(local, remote) => {
+                let subscription = &self.hub_subscriptions[&(local, remote)];
+                for (number, presence) in users {
+                    let user = subscription.user(number).unwrap();
+                    self.hubs[local].report_remote(RegionId(remote as u16), user, presence);
                 }
             }
         }
@@ -357,12 +373,12 @@ pub(crate) fn run() {
         for _ in 0..WATCHED {
             let watched = user(rng.random_range(0..USERS));
             mesh.control.watching.entry(watched.clone()).or_default().insert(n % EDGES);
-            edge.asked.watch(watched);
+            edge.subscription.watch(watched);
         }
     }
     mesh.run_until(SETTLE_MS, |_| {});
-    println!("connecting and subscribing: {} bytes per user", mesh.counted.bytes / USERS);
-    mesh.counted = Traffic::default();
+    println!("connecting and subscribing: {} bytes per user", mesh.traffic.bytes / USERS);
+    mesh.traffic = Traffic::default();
     let mut states = vec![Presence::Online; USERS];
     let (mut changes, mut due) = (0, 0.0);
     let end_ms = SETTLE_MS + MEASURED_MS;
@@ -381,6 +397,6 @@ pub(crate) fn run() {
     });
     mesh.run_until(end_ms + 2_000, |_| {});
     println!("{changes} changes; a round trip between regions takes {} ms", 2 * BETWEEN_REGIONS_MS);
-    mesh.counted.print("with hubs", changes);
-    mesh.control.counted.print("control, direct streams between edges", changes);
+    mesh.traffic.print("with hubs", changes);
+    mesh.control.traffic.print("control, direct streams between edges", changes);
 }

@@ -118,13 +118,13 @@ struct Outstanding {
 struct Running<'a> {
     flows: &'a [Flow],
     sessions: &'a mut Sessions,
-    counted: Range<Instant>,
+    measured: Range<Instant>,
     outstanding: HashMap<u64, Outstanding>,
     /// Each user's latest presence change. Presence events carry no ID, so they are matched by
     /// user.
-    flips: HashMap<&'a str, (u64, bool)>,
+    presence_changes: HashMap<&'a str, (u64, bool)>,
     /// In a closed loop, the flows that may send next.
-    turns: VecDeque<usize>,
+    ready_flows: VecDeque<usize>,
     outcome: Outcome,
 }
 
@@ -139,24 +139,24 @@ impl Load<'_> {
     ) -> Outcome {
         run.progress.timed(self.name, self.warm_up + self.duration);
         let (start, cpu_before) = (Instant::now(), usage::own_cpu());
-        let (counted_from, end) = (start + self.warm_up, start + self.warm_up + self.duration);
-        let mut running = Running::new(self.flows, sessions, counted_from..end);
+        let (measured_from, end) = (start + self.warm_up, start + self.warm_up + self.duration);
+        let mut running = Running::new(self.flows, sessions, measured_from..end);
         let mut pacer = None;
         match self.pace {
             Pace::Open { rate } => pacer = Some(Pacer::start(start, rate)),
             Pace::Closed { .. } => {}
             Pace::Once => (0..self.flows.len()).for_each(|flow| running.send(flow, start)),
         }
-        let (mut look, mut last_response) = (tokio::time::interval(POLL_INTERVAL), start);
+        let (mut progress_timer, mut last_response) = (tokio::time::interval(POLL_INTERVAL), start);
         loop {
             let now = Instant::now();
             let is_full = running.outstanding.len() >= OUTSTANDING_MAX;
             if let (Pace::Closed { window }, true) = (self.pace, now < end) {
-                running.fill(window, now);
+                running.fill_window(window, now);
             }
-            let is_sent = pacer.is_none() && now >= end;
-            let is_over =
-                is_sent && (running.outstanding.is_empty() || now - last_response > DRAIN_TIMEOUT);
+            let is_done_sending = pacer.is_none() && now >= end;
+            let is_over = is_done_sending
+                && (running.outstanding.is_empty() || now - last_response > DRAIN_TIMEOUT);
             if is_over || is_full || run.stop.is_cancelled() {
                 break;
             }
@@ -171,17 +171,17 @@ impl Load<'_> {
                 }
                 arrival = running.sessions.next() => {
                     let at = arrival.at;
-                    if running.arrived(arrival, &mut observe) {
+                    if running.record_arrival(arrival, &mut observe) {
                         last_response = at;
                     }
                 }
-                _ = look.tick() => run.progress.at(start.elapsed()),
+                _ = progress_timer.tick() => run.progress.at(start.elapsed()),
             }
         }
         let cpu = usage::own_cpu().zip(cpu_before).map(|(now, before)| now - before);
         Outcome {
             incomplete: if run.stop.is_cancelled() { 0 } else { running.outstanding.len() },
-            elapsed: Instant::now().min(end).saturating_duration_since(counted_from),
+            elapsed: Instant::now().min(end).saturating_duration_since(measured_from),
             generator_cpu: cpu.map(|cpu| cpu.div_duration_f64(start.elapsed())),
             ..running.outcome
         }
@@ -189,15 +189,15 @@ impl Load<'_> {
 }
 
 impl<'a> Running<'a> {
-    fn new(flows: &'a [Flow], sessions: &'a mut Sessions, counted: Range<Instant>) -> Self {
-        let (outstanding, flips, outcome) = Default::default();
-        let turns = (0..flows.len()).collect();
-        Self { flows, sessions, counted, outstanding, flips, turns, outcome }
+    fn new(flows: &'a [Flow], sessions: &'a mut Sessions, measured: Range<Instant>) -> Self {
+        let (outstanding, presence_changes, outcome) = Default::default();
+        let ready_flows = (0..flows.len()).collect();
+        Self { flows, sessions, measured, outstanding, presence_changes, ready_flows, outcome }
     }
 
-    fn fill(&mut self, window: usize, now: Instant) {
+    fn fill_window(&mut self, window: usize, now: Instant) {
         for _ in self.outstanding.len()..window {
-            let flow = self.turns.pop_front();
+            let flow = self.ready_flows.pop_front();
             self.send(flow.unwrap_or(self.outcome.sent as usize % self.flows.len()), now);
         }
     }
@@ -211,8 +211,11 @@ impl<'a> Running<'a> {
             ),
             Sends::Pings => format!(r#"{{"type":"ping","id":"{id}"}}"#),
             Sends::Presence(user) => {
-                let is_away = !self.flips.get(user.as_str()).is_some_and(|(_, was_away)| *was_away);
-                self.flips.insert(user, (number, is_away));
+                let is_away = !self
+                    .presence_changes
+                    .get(user.as_str())
+                    .is_some_and(|(_, was_away)| *was_away);
+                self.presence_changes.insert(user, (number, is_away));
                 let state = if is_away { "away" } else { "online" };
                 format!(r#"{{"type":"presence.set","id":"{id}","payload":{{"state":"{state}"}}}}"#)
             }
@@ -221,7 +224,7 @@ impl<'a> Running<'a> {
             }
         };
         self.outcome.sent += 1;
-        if due >= self.counted.start {
+        if due >= self.measured.start {
             self.outcome.lateness.record(due.elapsed());
         }
         if self.sessions.send(*session, frame) {
@@ -235,18 +238,18 @@ impl<'a> Running<'a> {
     }
 
     /// Records an arrival. Returns whether it was expected.
-    fn arrived(&mut self, arrival: Arrival, observe: &mut impl FnMut(Sample)) -> bool {
+    fn record_arrival(&mut self, arrival: Arrival, observe: &mut impl FnMut(Sample)) -> bool {
         let Arrival { session, at, what } = arrival;
         let (number, receiver) = match what {
             ArrivalKind::Answer(number) => (number, None),
             ArrivalKind::Message(number) => (number, Some(session)),
-            ArrivalKind::Presence(user) => match self.flips.get(user.as_str()) {
+            ArrivalKind::Presence(user) => match self.presence_changes.get(user.as_str()) {
                 Some((number, _)) => (*number, Some(session)),
                 None => return false,
             },
             ArrivalKind::Refusal(number, code) => {
                 *self.outcome.refused.entry(code).or_default() += 1;
-                return number.is_some_and(|number| self.end(number));
+                return number.is_some_and(|number| self.finish_send(number));
             }
             ArrivalKind::Closed => {
                 self.outcome.closed += 1;
@@ -254,31 +257,31 @@ impl<'a> Running<'a> {
             }
         };
         let Some(sent) = self.outstanding.get_mut(&number) else { return false };
-        let (took, counts) =
-            (at.saturating_duration_since(sent.due), sent.due >= self.counted.start);
+        let (took, is_measured) =
+            (at.saturating_duration_since(sent.due), sent.due >= self.measured.start);
         if !sent.arrived.insert(receiver) {
             self.outcome.doubles += 1;
             return false;
         }
         sent.first_delivery = sent.first_delivery.or(receiver.map(|_| at));
-        if counts {
+        if is_measured {
             observe(Sample { flow: sent.flow, receiver, due: sent.due, took });
         }
         if sent.arrived.len() == sent.expected {
-            self.outcome.in_time += u64::from(self.counted.contains(&at));
-            if counts {
+            self.outcome.in_time += u64::from(self.measured.contains(&at));
+            if is_measured {
                 self.outcome.complete.record(took);
                 self.outcome.spread.record(at - sent.first_delivery.unwrap_or(at));
             }
-            self.end(number);
+            self.finish_send(number);
         }
         true
     }
 
-    fn end(&mut self, number: u64) -> bool {
+    fn finish_send(&mut self, number: u64) -> bool {
         let Some(Outstanding { flow, .. }) = self.outstanding.remove(&number) else { return false };
-        if self.turns.len() < self.flows.len() {
-            self.turns.push_back(flow);
+        if self.ready_flows.len() < self.flows.len() {
+            self.ready_flows.push_back(flow);
         }
         true
     }

@@ -87,11 +87,11 @@ impl<'a> PathProbe<'a> {
         load.run(run, sessions, |sample| pongs[sample.flow].record(sample.took)).await;
         let edge = pongs.iter().map(Samples::p50).collect::<Option<Vec<_>>>()?;
         let link = match &self.groups {
-            Some(groups) => read_links(self.target.tenant(), groups).await?,
+            Some(groups) => estimate_links(self.target.tenant(), groups).await?,
             None => reported_links(self.target).await?,
         };
         let sync = match &self.target.local {
-            Some(local) => bare_sync(&local.dir).await?,
+            Some(local) => measure_fdatasync(&local.dir).await?,
             None => 0.0,
         };
         Some(Path { edge, link, sync })
@@ -121,10 +121,10 @@ impl Path {
         let quorum = match durability {
             Durability::Region => 0.0,
             Durability::MultiRegion => {
-                let mut trips = self.link[home].clone();
-                trips[home] = 0.0;
-                trips.sort_by(f64::total_cmp);
-                trips[trips.len() / 2]
+                let mut round_trips = self.link[home].clone();
+                round_trips[home] = 0.0;
+                round_trips.sort_by(f64::total_cmp);
+                round_trips[round_trips.len() / 2]
             }
         };
         self.sync + quorum * if is_leased { 1.0 } else { 2.0 }
@@ -148,33 +148,33 @@ impl Path {
     pub(super) fn spread(&self, other: &Self) -> f64 {
         let mean = |path: &Self| {
             let regions = 0..path.edge.len();
-            let ways = regions.clone().flat_map(|a| regions.clone().map(move |b| (a, b)));
-            let all: f64 = ways.map(|(from, to)| path.one_way(from, to, from)).sum();
-            all / path.edge.len().pow(2) as f64 + path.sync
+            let routes = regions.clone().flat_map(|a| regions.clone().map(move |b| (a, b)));
+            let total: f64 = routes.map(|(from, to)| path.one_way(from, to, from)).sum();
+            total / path.edge.len().pow(2) as f64 + path.sync
         };
         (mean(self) - mean(other)).abs() / mean(self).max(2.0)
     }
 }
 
 async fn reported_links(target: &Target) -> Option<Vec<Vec<f64>>> {
-    let (trips, regions) = (target.admins.round_trips().await, &target.tenant().regions);
+    let (round_trips, regions) = (target.admins.round_trips().await, &target.tenant().regions);
     let from = |a: &String| {
-        regions.iter().map(|b| trips.get(&(a.clone(), b.name.clone())).copied()).collect()
+        regions.iter().map(|b| round_trips.get(&(a.clone(), b.name.clone())).copied()).collect()
     };
     regions.iter().map(|a| from(&a.name)).collect()
 }
 
 /// Estimates round-trip times from how much longer an edge takes to read a group in another region
 /// than a group in its own.
-async fn read_links(tenant: &Tenant, groups: &[ConversationId]) -> Option<Vec<Vec<f64>>> {
+async fn estimate_links(tenant: &Tenant, groups: &[ConversationId]) -> Option<Vec<Vec<f64>>> {
     let mut links = Vec::new();
     for from in 0..groups.len() {
         let (http, mut fastest) = (tenant.http(0, from), vec![f64::INFINITY; groups.len()]);
         for (group, fastest) in groups.iter().zip(&mut fastest) {
             for _ in 0..READS {
-                let asked = Instant::now();
+                let started = Instant::now();
                 http.group(*group).await.ok()?;
-                *fastest = fastest.min(asked.elapsed().as_secs_f64() * 1e3);
+                *fastest = fastest.min(started.elapsed().as_secs_f64() * 1e3);
             }
         }
         links.push(fastest.iter().map(|ms| (ms - fastest[from]).max(0.0)).collect());
@@ -182,14 +182,14 @@ async fn read_links(tenant: &Tenant, groups: &[ConversationId]) -> Option<Vec<Ve
     Some(links)
 }
 
-async fn bare_sync(dir: &std::path::Path) -> Option<f64> {
+async fn measure_fdatasync(dir: &std::path::Path) -> Option<f64> {
     let mut file = tempfile::tempfile_in(dir).ok()?;
     let mut times = Vec::new();
     for _ in 0..SYNCS {
         tokio::time::sleep(SYNC_PAUSE).await;
-        let begun = Instant::now();
+        let started = Instant::now();
         file.write_all(BODY.as_bytes()).and_then(|()| file.sync_data()).ok()?;
-        times.push(begun.elapsed().as_secs_f64() * 1e3);
+        times.push(started.elapsed().as_secs_f64() * 1e3);
     }
     median(times)
 }

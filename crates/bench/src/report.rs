@@ -20,7 +20,7 @@ use super::{usage, warnings};
 pub(super) type Column = (&'static str, &'static str);
 
 /// The result of a run. Its JSON form is the last output line specified in PROTOCOL.md 9.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 pub(super) struct Report {
     bench: &'static str,
     world: String,
@@ -42,21 +42,8 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn new(bench: &'static str, commit: &str) -> Self {
-        let (rows, why, notes, load, plots, matrices, columns) = Default::default();
-        let environment = machine(commit);
-        Self {
-            bench,
-            world: "no mesh".into(),
-            rows,
-            trusted: true,
-            why,
-            notes,
-            load,
-            environment,
-            plots,
-            matrices,
-            columns,
-        }
+        let environment = describe_machine(commit);
+        Self { bench, world: "no mesh".into(), trusted: true, environment, ..Self::default() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -113,14 +100,15 @@ impl Report {
     pub(super) fn text(&self) -> String {
         let headings = self.columns.iter().map(|(_, heading)| (*heading).to_owned()).collect();
         let lines: Vec<Vec<_>> = std::iter::once(headings).chain(self.cells()).collect();
-        let width =
-            |at: usize| lines.iter().map(|line| line[at].chars().count()).max().unwrap_or(0);
+        let width = |column: usize| {
+            lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0)
+        };
         let mut text =
             format!("hearth bench {}, {}: {}\n\n", self.bench, self.world, self.settings());
         for line in &lines {
-            for (at, cell) in line.iter().enumerate() {
-                let (gap, width) = (if at == 0 { "" } else { "  " }, width(at));
-                let _ = match self.is_text(at) {
+            for (column, cell) in line.iter().enumerate() {
+                let (gap, width) = (if column == 0 { "" } else { "  " }, width(column));
+                let _ = match self.is_text(column) {
                     true => write!(text, "{gap}{cell:width$}"),
                     false => write!(text, "{gap}{cell:>width$}"),
                 };
@@ -143,8 +131,8 @@ impl Report {
     }
 
     fn settings(&self) -> String {
-        let given = self.load.as_object().into_iter().flatten().filter(|(_, it)| !it.is_null());
-        let pairs = given.map(|(key, value)| {
+        let present = self.load.as_object().into_iter().flatten().filter(|(_, it)| !it.is_null());
+        let pairs = present.map(|(key, value)| {
             let value = value.as_f64().map_or_else(|| cell(value), |number| number.to_string());
             format!("{} {value}", key.replace('_', " "))
         });
@@ -190,7 +178,7 @@ fn number(number: f64) -> String {
     format!("{number:.decimals$}")
 }
 
-fn machine(commit: &str) -> BTreeMap<&'static str, String> {
+fn describe_machine(commit: &str) -> BTreeMap<&'static str, String> {
     let read = |file| std::fs::read_to_string(file).ok().map(|text| text.trim().to_owned());
     let build = if cfg!(debug_assertions) {
         "debug build (too slow for meaningful results)"

@@ -31,6 +31,13 @@ pub fn print_error(error: &anyhow::Error) {
     note(format_args!("hearth: {}", one_line(error)));
 }
 
+/// Formats a count followed by a noun with a regular plural, such as "1 edge" or "2 edges".
+#[must_use]
+pub fn counted<N: std::fmt::Display + PartialEq + From<u8>>(count: N, noun: &str) -> String {
+    let suffix = if count == N::from(1) { "" } else { "s" };
+    format!("{count} {noun}{suffix}")
+}
+
 /// Joins the error and its causes, outermost first, skipping repeated messages.
 fn one_line(error: &anyhow::Error) -> String {
     let mut text = String::new();
@@ -59,6 +66,11 @@ mod tests {
     use anyhow::Context as _;
 
     use super::*;
+
+    #[test]
+    fn only_a_count_of_one_is_singular() {
+        assert_eq!([0_u32, 1, 2].map(|n| counted(n, "edge")), ["0 edges", "1 edge", "2 edges"]);
+    }
 
     #[test]
     fn an_error_is_printed_on_one_line_without_repetition() {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use wire::ConversationId;
 use wire::change::Role;
@@ -172,13 +172,9 @@ impl Queue {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock()
-    }
-
     /// Adds an event. Only messages can be rejected.
     pub(crate) fn push(&self, event: Event) -> Result<(), Full> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.reader_gone {
             return Ok(());
         }
@@ -213,7 +209,7 @@ impl Queue {
 
     /// Marks the end of the event stream.
     pub(crate) fn end(&self) {
-        self.lock().ended = true;
+        self.inner.lock().ended = true;
         self.readable.notify_one();
     }
 
@@ -223,7 +219,7 @@ impl Queue {
     }
 
     fn pop(&self) -> Option<Event> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let event = inner.events.pop_front();
         if matches!(event, Some(Event::Message { .. })) {
             inner.messages -= 1;
@@ -328,7 +324,7 @@ impl Events {
             if let Some(event) = self.queue.pop() {
                 return Some(event);
             }
-            if self.queue.lock().ended {
+            if self.queue.inner.lock().ended {
                 return None;
             }
             self.queue.readable.notified().await;
@@ -343,7 +339,7 @@ impl Events {
 
 impl Drop for Events {
     fn drop(&mut self) {
-        let mut inner = self.queue.lock();
+        let mut inner = self.queue.inner.lock();
         inner.reader_gone = true;
         inner.events.clear();
         inner.messages = 0;
@@ -401,7 +397,7 @@ mod tests {
                 "member_count": 5});
             assert_eq!(queue.push(updated(update)), Ok(()));
         }
-        assert!(queue.lock().events.len() <= 256);
+        assert!(queue.inner.lock().events.len() <= 256);
         let (mut members, mut last) = (std::collections::BTreeSet::new(), 0);
         while let Some(Event::Updated { update, .. }) = queue.pop() {
             assert!(update.ver > last);
@@ -424,6 +420,6 @@ mod tests {
         for _ in 0..10_000 {
             assert_eq!(queue.push(disconnected()), Ok(()));
         }
-        assert!(queue.lock().events.len() <= 256);
+        assert!(queue.inner.lock().events.len() <= 256);
     }
 }

@@ -301,44 +301,49 @@ impl Http {
     }
 
     /// Sends a request with failover. Returns the URL of the responding edge and the response body.
-    async fn answer(
-        &self,
+    fn answer<'a>(
+        &'a self,
         method: Method,
-        path: &str,
+        path: &'a str,
         body: Option<Bytes>,
-    ) -> Result<(String, Bytes), HttpError> {
-        let deadline = Instant::now() + self.timeout;
-        let mut rotation = Rotation::new(Duration::from_millis(100), self.backoff_max);
-        let mut last = "no edge is known".to_owned();
-        loop {
-            rotation.begin(self.endpoints.edges().await);
-            let mut pause = None;
-            while let Some(url) = rotation.next() {
-                let left = deadline.saturating_duration_since(Instant::now());
-                if left.is_zero() {
+    ) -> BoxFuture<'a, Result<(String, Bytes), HttpError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + self.timeout;
+            let mut rotation = Rotation::new(Duration::from_millis(100), self.backoff_max);
+            let mut last = "no edge is known".to_owned();
+            loop {
+                rotation.begin(self.endpoints.edges().await);
+                let mut pause = None;
+                while let Some(url) = rotation.next() {
+                    let left = deadline.saturating_duration_since(Instant::now());
+                    if left.is_zero() {
+                        return Err(HttpError::TimedOut { timeout: self.timeout, last });
+                    }
+                    let attempt = self.attempt(&url, &method, path, body.clone());
+                    match timeout(ATTEMPT.min(left), attempt).await {
+                        Ok(Outcome::Done(bytes)) => return Ok((url, bytes)),
+                        Ok(Outcome::Final(error)) => return Err(error),
+                        Ok(Outcome::Elsewhere { why, alternatives, retry_after }) => {
+                            last = format!("{url}: {why}");
+                            pause = pause.max(retry_after);
+                            rotation.suggest(&url, &alternatives);
+                        }
+                        Err(_) => {
+                            last = format!(
+                                "{url}: no response within {} s",
+                                ATTEMPT.min(left).as_secs()
+                            )
+                        }
+                    }
+                }
+                let pause =
+                    rotation.failed(0.5).max(pause.unwrap_or_default()).min(self.backoff_max);
+                if Instant::now() + pause >= deadline {
                     return Err(HttpError::TimedOut { timeout: self.timeout, last });
                 }
-                let attempt = self.attempt(&url, &method, path, body.clone());
-                match timeout(ATTEMPT.min(left), attempt).await {
-                    Ok(Outcome::Done(bytes)) => return Ok((url, bytes)),
-                    Ok(Outcome::Final(error)) => return Err(error),
-                    Ok(Outcome::Elsewhere { why, alternatives, retry_after }) => {
-                        last = format!("{url}: {why}");
-                        pause = pause.max(retry_after);
-                        rotation.suggest(&url, &alternatives);
-                    }
-                    Err(_) => {
-                        last =
-                            format!("{url}: no response within {} s", ATTEMPT.min(left).as_secs())
-                    }
-                }
+                sleep(pause).await;
             }
-            let pause = rotation.failed(0.5).max(pause.unwrap_or_default()).min(self.backoff_max);
-            if Instant::now() + pause >= deadline {
-                return Err(HttpError::TimedOut { timeout: self.timeout, last });
-            }
-            sleep(pause).await;
-        }
+        })
     }
 
     async fn attempt(

@@ -21,15 +21,16 @@ pub(crate) struct MessageOrder<M> {
     /// The last delivered `seq`. `None` until the first message determines where live delivery
     /// starts.
     last: Option<u64>,
-    /// Epoch of the last delivered message, if known. `epoch_before` is that of its predecessor.
+    /// Epoch of the last delivered message, if known. `previous_epoch` is that of its predecessor.
     epoch: Option<u64>,
-    epoch_before: Option<u64>,
+    previous_epoch: Option<u64>,
+    /// Whether delivered messages can be lost and replaced, as in a single-region conversation.
     may_fork: bool,
     /// Set while checking whether the message after this `seq` is still the one that was delivered.
     /// All other messages are ignored until the check completes.
-    checked_after: Option<u64>,
+    verifying_after: Option<u64>,
     /// Buffered messages and their epochs, by `seq`.
-    held: BTreeMap<u64, (u64, M)>,
+    buffered: BTreeMap<u64, (u64, M)>,
     repair: Repair,
 }
 
@@ -45,14 +46,14 @@ enum Repair {
 
 impl<M> MessageOrder<M> {
     /// Starts delivery after `last`, or at the first received message if `last` is `None`.
-    pub(crate) fn new(class: Durability, last: Option<u64>) -> Self {
+    pub(crate) fn new(durability: Durability, last: Option<u64>) -> Self {
         Self {
             last,
             epoch: None,
-            epoch_before: None,
-            may_fork: class == Durability::Region,
-            checked_after: None,
-            held: BTreeMap::new(),
+            previous_epoch: None,
+            may_fork: durability == Durability::Region,
+            verifying_after: None,
+            buffered: BTreeMap::new(),
             repair: Repair::Complete,
         }
     }
@@ -67,15 +68,15 @@ impl<M> MessageOrder<M> {
     pub(crate) fn take(&mut self, seq: u64, epoch: u64, message: M) {
         let mut last = *self.last.get_or_insert(seq.saturating_sub(1));
         let is_newer = self.epoch.is_some_and(|known| epoch > known);
-        if let Some(after) = self.checked_after {
+        if let Some(after) = self.verifying_after {
             if seq != after + 1 {
                 return;
             }
             if is_newer && after > 0 {
-                self.check_after(after / 2);
+                self.verify_after(after / 2);
                 return;
             }
-            self.checked_after = None;
+            self.verifying_after = None;
         }
         if seq <= last {
             if !(is_newer && self.may_fork) {
@@ -83,28 +84,29 @@ impl<M> MessageOrder<M> {
             }
             last = seq - 1;
             self.last = Some(last);
-            self.held.clear();
+            self.buffered.clear();
         }
-        if seq > last + 1 && self.repair == Repair::Complete && !self.is_bridged(last, seq) {
+        if seq > last + 1 && self.repair == Repair::Complete && !self.is_buffered_between(last, seq)
+        {
             self.repair = Repair::Needed;
         }
-        if self.held.len() < BUFFERED_MAX || seq == last + 1 {
-            self.held.entry(seq).or_insert((epoch, message));
+        if self.buffered.len() < BUFFERED_MAX || seq == last + 1 {
+            self.buffered.entry(seq).or_insert((epoch, message));
         }
     }
 
     /// Returns whether all messages between `last` and `seq` are buffered.
-    fn is_bridged(&self, last: u64, seq: u64) -> bool {
-        self.held.range(last + 1..seq).count() as u64 == seq - last - 1
+    fn is_buffered_between(&self, last: u64, seq: u64) -> bool {
+        self.buffered.range(last + 1..seq).count() as u64 == seq - last - 1
     }
 
     /// Returns the next message in order, if it has arrived. The caller must deliver it or call
     /// [`MessageOrder::put_back`].
     pub(crate) fn pop(&mut self) -> Option<(u64, M)> {
         let next = self.last? + 1;
-        let (epoch, message) = self.held.remove(&next)?;
+        let (epoch, message) = self.buffered.remove(&next)?;
         self.last = Some(next);
-        self.epoch_before = self.epoch.replace(epoch);
+        self.previous_epoch = self.epoch.replace(epoch);
         Some((next, message))
     }
 
@@ -112,42 +114,42 @@ impl<M> MessageOrder<M> {
     /// later ones, so that they are requested again.
     pub(crate) fn put_back(&mut self, seq: u64) {
         self.last = Some(seq - 1);
-        self.epoch = self.epoch_before;
-        self.held.clear();
+        self.epoch = self.previous_epoch;
+        self.buffered.clear();
         self.repair = Repair::Needed;
     }
 
     /// If a repair is needed, marks it as requested and returns the `seq` to sync after.
-    pub(crate) fn ask(&mut self) -> Option<u64> {
+    pub(crate) fn request_repair(&mut self) -> Option<u64> {
         (self.repair == Repair::Needed).then(|| {
             self.repair = Repair::Requested;
-            self.checked_after.or(self.last).unwrap_or(0)
+            self.verifying_after.or(self.last).unwrap_or(0)
         })
     }
 
-    /// Returns whether [`MessageOrder::ask`] would return a `seq`.
-    pub(crate) fn wants(&self) -> bool {
+    /// Returns whether [`MessageOrder::request_repair`] would return a `seq`.
+    pub(crate) fn needs_repair(&self) -> bool {
         self.repair == Repair::Needed
     }
 
     /// Handles the end of a sync response. `head` is the conversation's last `seq`, if the edge
     /// reported it. Any remaining gap is requested again.
-    pub(crate) fn answered(&mut self, head: Option<u64>) {
-        if let (Some(after), Some(head)) = (self.checked_after, head)
+    pub(crate) fn finish_repair(&mut self, head: Option<u64>) {
+        if let (Some(after), Some(head)) = (self.verifying_after, head)
             && head <= after
         {
-            self.check_after(head.saturating_sub(1));
+            self.verify_after(head.saturating_sub(1));
             if head == 0 {
-                (self.last, self.epoch, self.checked_after) = (Some(0), None, None);
+                (self.last, self.epoch, self.verifying_after) = (Some(0), None, None);
             }
         }
-        let short = head.is_some_and(|head| self.last.is_some_and(|last| last < head));
-        let open = short || !self.held.is_empty() || self.checked_after.is_some();
-        self.repair = if open { Repair::Needed } else { Repair::Complete };
+        let is_behind = head.is_some_and(|head| self.last.is_some_and(|last| last < head));
+        let has_gap = is_behind || !self.buffered.is_empty() || self.verifying_after.is_some();
+        self.repair = if has_gap { Repair::Needed } else { Repair::Complete };
     }
 
     /// Handles a failed sync by marking the repair as needed again.
-    pub(crate) fn unanswered(&mut self) {
+    pub(crate) fn retry_repair(&mut self) {
         self.repair = Repair::Needed;
     }
 
@@ -158,13 +160,13 @@ impl<M> MessageOrder<M> {
         if let Some(last) =
             self.last.filter(|last| *last > 0 && self.may_fork && self.epoch.is_some())
         {
-            self.check_after(last - 1);
+            self.verify_after(last - 1);
         }
     }
 
-    fn check_after(&mut self, after: u64) {
-        self.checked_after = Some(after);
-        self.held.clear();
+    fn verify_after(&mut self, after: u64) {
+        self.verifying_after = Some(after);
+        self.buffered.clear();
         self.repair = Repair::Needed;
     }
 }
@@ -192,32 +194,36 @@ mod tests {
     fn delivery_starts_at_the_first_live_message() {
         let mut order = MessageOrder::new(Durability::MultiRegion, None);
         assert_eq!(take(&mut order, &[7, 8, 7, 6, 9]), [7, 8, 9]);
-        assert!(!order.wants());
+        assert!(!order.needs_repair());
     }
 
     #[test]
     fn nothing_is_delivered_past_a_gap_until_it_is_repaired() {
         let mut order = MessageOrder::new(Durability::MultiRegion, Some(2));
         assert_eq!(take(&mut order, &[3, 6, 7]), [3]);
-        assert_eq!((order.ask(), order.ask()), (Some(3), None), "the gap is requested only once");
+        assert_eq!(
+            (order.request_repair(), order.request_repair()),
+            (Some(3), None),
+            "the gap is requested only once"
+        );
         assert_eq!(take(&mut order, &[4, 5, 6]), [4, 5, 6, 7]);
-        order.answered(Some(7));
-        assert!(!order.wants());
+        order.finish_repair(Some(7));
+        assert!(!order.needs_repair());
     }
 
     #[test]
     fn an_incomplete_response_triggers_another_request() {
         let mut order = MessageOrder::new(Durability::MultiRegion, Some(0));
         take(&mut order, &[3]);
-        assert_eq!(order.ask(), Some(0));
+        assert_eq!(order.request_repair(), Some(0));
         take(&mut order, &[1]);
-        order.answered(None);
-        assert_eq!(order.ask(), Some(1), "3 is still buffered");
+        order.finish_repair(None);
+        assert_eq!(order.request_repair(), Some(1), "3 is still buffered");
         take(&mut order, &[2]);
-        order.answered(Some(4));
-        assert_eq!(order.ask(), Some(3), "the edge reported 4 as the head");
-        order.unanswered();
-        assert!(order.wants());
+        order.finish_repair(Some(4));
+        assert_eq!(order.request_repair(), Some(3), "the edge reported 4 as the head");
+        order.retry_repair();
+        assert!(order.needs_repair());
     }
 
     #[test]
@@ -228,7 +234,7 @@ mod tests {
         assert_eq!(order.pop(), Some((1, 1)));
         let (seq, _) = order.pop().unwrap();
         order.put_back(seq);
-        assert_eq!((order.last(), order.ask()), (Some(1), Some(1)));
+        assert_eq!((order.last(), order.request_repair()), (Some(1), Some(1)));
         assert_eq!(take(&mut order, &[2, 3]), [2, 3]);
     }
 
@@ -248,12 +254,12 @@ mod tests {
         let head = epochs.len() as u64;
         let mut delivered = Vec::new();
         order.begin_session();
-        while let Some(after) = order.ask() {
+        while let Some(after) = order.request_repair() {
             for (seq, epoch) in (1..).zip(epochs).skip(usize::try_from(after).unwrap()) {
                 order.take(seq, *epoch, seq);
                 delivered.extend(drain(order));
             }
-            order.answered(Some(head));
+            order.finish_repair(Some(head));
         }
         delivered
     }
@@ -271,21 +277,25 @@ mod tests {
 
     #[test]
     fn a_new_session_detects_lost_messages() {
-        assert_eq!(caught_up(&mut delivered(&[1, 1, 2]), &[1, 1, 2, 2, 3]), [4, 5], "nothing");
+        assert_eq!(
+            caught_up(&mut delivered(&[1, 1, 2]), &[1, 1, 2, 2, 3]),
+            [4, 5],
+            "nothing was lost"
+        );
         assert_eq!(
             caught_up(&mut delivered(&[1; 40]), &[1; 40]),
             [] as [u64; 0],
             "nothing was lost and nothing is new"
         );
-        let now = [vec![1; 9], vec![2; 41]].concat();
-        assert_eq!(caught_up(&mut delivered(&[1; 40]), &now), (10..=50).collect::<Vec<_>>());
+        let history = [vec![1; 9], vec![2; 41]].concat();
+        assert_eq!(caught_up(&mut delivered(&[1; 40]), &history), (10..=50).collect::<Vec<_>>());
         assert_eq!(
-            caught_up(&mut delivered(&[1; 40]), &now[..12]),
+            caught_up(&mut delivered(&[1; 40]), &history[..12]),
             [10, 11, 12],
             "the new history is shorter"
         );
         assert_eq!(
-            caught_up(&mut delivered(&[1; 40]), &now[..9]),
+            caught_up(&mut delivered(&[1; 40]), &history[..9]),
             [] as [u64; 0],
             "the new history ends at the fork"
         );
@@ -307,10 +317,10 @@ mod tests {
         for seq in 2..10_000 {
             order.take(seq, 1, seq);
         }
-        assert_eq!(order.held.len(), BUFFERED_MAX);
+        assert_eq!(order.buffered.len(), BUFFERED_MAX);
         assert_eq!(take(&mut order, &[1]).len(), BUFFERED_MAX + 1);
-        order.answered(Some(9_999));
-        assert!(order.wants(), "the remaining messages are requested");
+        order.finish_repair(Some(9_999));
+        assert!(order.needs_repair(), "the remaining messages are requested");
     }
 
     proptest! {
@@ -325,18 +335,18 @@ mod tests {
             let mut order = MessageOrder::new(Durability::MultiRegion, Some(0));
             let mut delivered = take(&mut order, &live.into_iter().map(|seq| seq.min(head)).collect::<Vec<_>>());
             // A new session requests everything, and the request may fail a few times.
-            order.unanswered();
+            order.retry_repair();
             for fails in fails.into_iter().chain([false; 2]) {
-                let Some(after) = order.ask() else { break };
+                let Some(after) = order.request_repair() else { break };
                 if fails {
-                    order.unanswered();
+                    order.retry_repair();
                     continue;
                 }
                 delivered.extend(take(&mut order, &(after + 1..=head).collect::<Vec<_>>()));
-                order.answered(Some(head));
+                order.finish_repair(Some(head));
             }
             prop_assert_eq!(delivered, (1..=head).collect::<Vec<_>>());
-            prop_assert!(!order.wants());
+            prop_assert!(!order.needs_repair());
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use wire::UserId;
 use wire::client::request::{PresenceChoice, Request, RequestBody};
@@ -31,13 +31,13 @@ struct DesiredPresence {
 
 impl Presences {
     pub(crate) fn set(&self, choice: PresenceChoice) {
-        let mut desired = self.lock();
+        let mut desired = self.desired.lock();
         (desired.choice, desired.unsent_choice) = (Some(choice), true);
         self.changed.notify_one();
     }
 
     pub(crate) fn watch(&self, users: impl IntoIterator<Item = UserId>) {
-        let mut desired = self.lock();
+        let mut desired = self.desired.lock();
         for user in users {
             desired.watched.insert(user.clone());
             desired.unsent.insert(user);
@@ -46,7 +46,7 @@ impl Presences {
     }
 
     pub(crate) fn unwatch(&self, users: impl IntoIterator<Item = UserId>) {
-        let mut desired = self.lock();
+        let mut desired = self.desired.lock();
         for user in users {
             if desired.watched.remove(&user) {
                 desired.unsent.insert(user);
@@ -58,7 +58,7 @@ impl Presences {
     /// Marks everything as unsent. A new session's edge has either no state or only that of the
     /// resumed session.
     pub(crate) fn begin_session(&self) {
-        let mut desired = self.lock();
+        let mut desired = self.desired.lock();
         desired.unsent_choice = desired.choice.is_some();
         let DesiredPresence { watched, unsent, .. } = &mut *desired;
         unsent.extend(watched.iter().cloned());
@@ -66,7 +66,7 @@ impl Presences {
 
     /// Returns the next frame to send to the edge, if any.
     pub(crate) fn take(&self) -> Option<Request> {
-        let mut desired = self.lock();
+        let mut desired = self.desired.lock();
         if let Some(choice) = desired.choice
             && std::mem::take(&mut desired.unsent_choice)
         {
@@ -83,10 +83,6 @@ impl Presences {
             RequestBody::UnwatchPresence(users)
         };
         Some(Request { id: None, body })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, DesiredPresence> {
-        self.desired.lock()
     }
 }
 

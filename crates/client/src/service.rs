@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rand::Rng as _;
 use rand::rngs::SmallRng;
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot, watch};
@@ -92,16 +92,12 @@ pub(crate) struct Follows {
 
 impl Follows {
     pub(crate) fn add(&self, conversation: ConversationId, after: u64) {
-        self.lock().entry(conversation).or_insert(after);
+        self.wanted.lock().entry(conversation).or_insert(after);
         self.changed.notify_one();
     }
 
     fn take(&self) -> BTreeMap<ConversationId, u64> {
-        std::mem::take(&mut *self.lock())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ConversationId, u64>> {
-        self.wanted.lock()
+        std::mem::take(&mut *self.wanted.lock())
     }
 }
 
@@ -115,17 +111,13 @@ pub(crate) struct Typing {
 
 impl Typing {
     pub(crate) fn set(&self, conversation: ConversationId, active: bool) {
-        *self.lock() = Some((conversation, active));
+        *self.latest.lock() = Some((conversation, active));
         self.changed.notify_one();
     }
 
     fn take(&self) -> Option<Request> {
-        let (conversation, active) = self.lock().take()?;
+        let (conversation, active) = self.latest.lock().take()?;
         Some(Request { id: None, body: RequestBody::Typing { conversation, active } })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<(ConversationId, bool)>> {
-        self.latest.lock()
     }
 }
 
@@ -377,7 +369,7 @@ impl Service {
             self.orders
                 .entry(conversation)
                 .or_insert_with(|| MessageOrder::new(conversation.shard.durability, Some(after)))
-                .unanswered();
+                .retry_repair();
             self.pending_syncs.insert(conversation);
         }
     }

@@ -31,7 +31,7 @@ impl ConfigErrors {
 pub enum LoadError {
     #[error("cannot read {}: {error}", path.display())]
     Io { path: PathBuf, error: io::Error },
-    #[error("{}, {}", path.display(), errors.join("; also "))]
+    #[error("{}, {}", path.display(), errors.join(" | "))]
     Invalid { path: PathBuf, errors: ConfigErrors },
 }
 

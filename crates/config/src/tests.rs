@@ -126,7 +126,7 @@ fn load_errors_are_one_line_that_names_the_file() {
     let path = dir.path().join("node.toml");
     std::fs::write(&path, "count = -1\n").unwrap();
     let error = load(&path, |table| table.read::<Item>()).unwrap_err().to_string();
-    assert!(error.contains("node.toml, line 1: ") && error.contains("; also line 1: "), "{error}");
+    assert!(error.contains("node.toml, line 1: ") && error.contains(" | line 1: "), "{error}");
     assert!(!error.contains('\n'));
 }
 

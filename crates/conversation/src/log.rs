@@ -144,16 +144,16 @@ pub const FRAME_OVERHEAD_BYTES: usize = 48;
 /// Returns an upper bound on the bytes that a change adds to a frame.
 #[must_use]
 pub fn change_bytes(change: &Recorded) -> usize {
-    const LENGTH: usize = 4;
-    LENGTH + change.bytes().len()
+    const LENGTH_PREFIX_BYTES: usize = 4;
+    LENGTH_PREFIX_BYTES + change.bytes().len()
 }
 
 /// Returns an upper bound on the bytes that a receipt adds to a frame.
 #[must_use]
 pub fn receipt_bytes(receipt: &Receipt) -> usize {
-    const REST: usize = 64;
+    const OVERHEAD_BYTES: usize = 64;
     let device = receipt.device.as_ref().map_or(0, |device| device.as_str().len());
-    REST + receipt.user.as_str().len() + device
+    OVERHEAD_BYTES + receipt.user.as_str().len() + device
 }
 
 #[cfg(test)]

@@ -140,12 +140,15 @@ impl Location {
             return starts.owns(seen.at);
         }
         // There is no tenure if the shard never forks, or if the tenure is too old to be retained.
-        self.tenure_of(seen.epoch).is_none_or(|(_, stay)| owned_then(stay, seen.at))
+        self.tenure_of(seen.epoch).is_none_or(|(_, tenure)| was_valid_in(tenure, seen.at))
     }
 
     /// Returns the tenure that contains a client-visible epoch, and its index.
     fn tenure_of(&self, epoch: Epoch) -> Option<(usize, &Tenure)> {
-        self.tenures.iter().enumerate().find(|(_, stay)| stay.after < epoch && epoch <= stay.until)
+        self.tenures
+            .iter()
+            .enumerate()
+            .find(|(_, tenure)| tenure.after < epoch && epoch <= tenure.until)
     }
 
     /// Returns the shard whose epoch starts determine whether the conversation's rows are valid:
@@ -153,7 +156,7 @@ impl Location {
     /// shards is final.
     #[must_use]
     pub fn judge(&self) -> ShardId {
-        let left = self.tenures.last().filter(|_| !self.arrived).map(|stay| stay.shard);
+        let left = self.tenures.last().filter(|_| !self.arrived).map(|tenure| tenure.shard);
         left.unwrap_or(self.placement.shard)
     }
 
@@ -162,22 +165,26 @@ impl Location {
     /// row's tenure is too old to be retained.
     #[must_use]
     pub(crate) fn row_counts(&self, stamp: Position, starts: &Starts) -> Option<bool> {
-        let within =
+        let relative_to =
             |base: Epoch| Position { epoch: Epoch(stamp.epoch.0 - base.0), slot: stamp.slot };
         if self.arrived && (stamp.epoch > self.epoch_base || self.tenures.is_empty()) {
-            return Some(starts.is_current_or_newer(within(self.epoch_base)));
+            return Some(starts.is_current_or_newer(relative_to(self.epoch_base)));
         }
-        let (index, stay) = self.tenure_of(stamp.epoch)?;
-        let is_judge = !self.arrived && index + 1 == self.tenures.len();
-        let at = within(stay.after);
-        Some(if is_judge { starts.is_current_or_newer(at) } else { owned_then(stay, at) })
+        let (index, tenure) = self.tenure_of(stamp.epoch)?;
+        let is_source_shard = !self.arrived && index + 1 == self.tenures.len();
+        let at = relative_to(tenure.after);
+        Some(if is_source_shard {
+            starts.is_current_or_newer(at)
+        } else {
+            was_valid_in(tenure, at)
+        })
     }
 
     /// Builds the `MovedOut` event for a move to shard `to`. `epoch` is the client-visible epoch of
     /// the conversation's last change.
     pub(crate) fn leave(
         &self,
-        moment: DecisionContext<'_>,
+        context: DecisionContext<'_>,
         epoch: Epoch,
         to: ShardId,
         head_seq: u64,
@@ -200,7 +207,7 @@ impl Location {
         let mut tenures = Vec::new();
         if from.durability == Durability::Region {
             tenures.extend(self.tenures.iter().cloned());
-            let starts: Vec<(Epoch, Slot)> = moment.starts.iter().collect();
+            let starts: Vec<(Epoch, Slot)> = context.starts.iter().collect();
             if starts.len() > STARTS_MAX {
                 let message = format!(
                     "conversations cannot be moved out of {from} because it has had more \
@@ -212,18 +219,18 @@ impl Location {
                 shard: from,
                 after: self.epoch_base,
                 until: epoch,
-                ended_ts_ms: moment.now_ms,
+                ended_ts_ms: context.now_ms,
                 starts,
             });
             let oldest = if tenures.len() > TENURES_MAX { Some(tenures.remove(0)) } else { None };
-            if let Some(oldest) =
-                oldest.filter(|stay| moment.now_ms.saturating_sub(stay.ended_ts_ms) <= DEDUPE_MS)
+            if let Some(oldest) = oldest
+                .filter(|tenure| context.now_ms.saturating_sub(tenure.ended_ts_ms) <= DEDUPE_MS)
             {
                 let mut refusal = Refusal::new(
                     ErrorCode::RateLimited,
                     "the conversation has been moved too often recently",
                 );
-                let wait_ms = (oldest.ended_ts_ms + DEDUPE_MS + 1).saturating_sub(moment.now_ms);
+                let wait_ms = (oldest.ended_ts_ms + DEDUPE_MS + 1).saturating_sub(context.now_ms);
                 refusal.retry_after_ms = Some(wait_ms);
                 return Err(refusal);
             }
@@ -237,8 +244,8 @@ impl Location {
 }
 
 /// Returns whether position `at` in the tenure's shard was valid when the tenure ended.
-fn owned_then(stay: &Tenure, at: Position) -> bool {
-    Starts::from_iter(stay.starts.iter().copied()).owns(at)
+fn was_valid_in(tenure: &Tenure, at: Position) -> bool {
+    Starts::from_iter(tenure.starts.iter().copied()).owns(at)
 }
 
 /// Returns whether a newly reported home replaces the known one (M6). Responses from different

@@ -38,18 +38,25 @@ enum Command {
     Bench(bench::Options),
     Capacity(bench::capacity::Options),
     Console(console::Options),
-    Region(region::RegionOptions),
-    Conversation(conversation::Options),
-    Sessions(sessions::Options),
-    Node(region::NodeOptions),
-    Link(region::LinkOptions),
-    Topology(check::Options),
+    #[command(subcommand)]
+    Region(region::RegionCommand),
+    #[command(subcommand)]
+    Conversation(conversation::Command),
+    #[command(subcommand)]
+    Sessions(sessions::Command),
+    #[command(subcommand)]
+    Node(region::NodeCommand),
+    #[command(subcommand)]
+    Link(region::LinkCommand),
+    #[command(subcommand)]
+    Topology(check::Command),
     Sim(sim::Options),
     Core(node_process::CoreOptions),
     Edge(node_process::EdgeOptions),
     Worker(node_process::WorkerOptions),
     Export(export_command::Options),
-    Admin(admin::Options),
+    #[command(subcommand)]
+    Admin(admin::Command),
 }
 
 /// Parses the command line. For a help request or invalid arguments, prints the help or a one-line
@@ -100,18 +107,18 @@ impl Cli {
             Command::Bench(options) => bench::run(options, env!("HEARTH_COMMIT")),
             Command::Capacity(options) => bench::capacity::run(&options),
             Command::Console(options) => wait_for(console::run(options)),
-            Command::Region(options) => wait_for(region::region(options)),
-            Command::Conversation(options) => wait_for(conversation::run(options)),
-            Command::Sessions(options) => wait_for(sessions::run(options)),
-            Command::Node(options) => wait_for(region::node(options)),
-            Command::Link(options) => wait_for(region::link(options)),
-            Command::Topology(options) => check::run(&options),
+            Command::Region(command) => wait_for(region::region(command)),
+            Command::Conversation(command) => wait_for(conversation::run(command)),
+            Command::Sessions(command) => wait_for(sessions::run(command)),
+            Command::Node(command) => wait_for(region::node(command)),
+            Command::Link(command) => wait_for(region::link(command)),
+            Command::Topology(command) => check::run(&command),
             Command::Sim(options) => sim::run(options),
             Command::Core(options) => node_process::core(&options),
             Command::Edge(options) => node_process::edge(&options),
             Command::Worker(options) => node_process::worker(&options),
             Command::Export(options) => export_command::run(options),
-            Command::Admin(options) => admin::run(options),
+            Command::Admin(command) => admin::run(command),
         }
     }
 }

@@ -1,7 +1,7 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// A concurrent map of per-key state. Its owner calls [`evict`](Self::evict) periodically.
 ///
@@ -26,31 +26,33 @@ impl<K: Hash + Eq, V> ExpiringMap<K, V> {
         init: impl FnOnce() -> V,
         update: impl FnOnce(&mut V) -> T,
     ) -> Option<T> {
-        let mut entries = self.lock();
+        let mut entries = self.entries.lock();
         if entries.len() >= self.capacity && !entries.contains_key(&key) {
             return None;
         }
         Some(update(entries.entry(key).or_insert_with(init)))
     }
 
-    /// Removes the entries for which `is_expired` returns true, and frees their memory.
+    /// Removes the entries for which `is_expired` returns true. Shrinks the map if that leaves it
+    /// mostly empty.
     pub fn evict(&self, mut is_expired: impl FnMut(&mut V) -> bool) {
-        let mut entries = self.lock();
+        let mut entries = self.entries.lock();
         entries.retain(|_, value| !is_expired(value));
-        entries.shrink_to_fit();
+        // Shrinking rehashes every entry under the lock, so do it only when it frees most of the
+        // table, and leave room for the map to grow again.
+        let len = entries.len();
+        if len <= entries.capacity() / 4 {
+            entries.shrink_to(len * 2);
+        }
     }
 
     /// The number of keys, including expired ones that have not been evicted yet.
     pub fn len(&self) -> usize {
-        self.lock().len()
+        self.entries.lock().len()
     }
 
     pub fn is_empty(&self) -> bool {
         self.len() == 0
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<K, V>> {
-        self.entries.lock()
     }
 }
 
@@ -66,5 +68,17 @@ mod tests {
         assert_eq!(touch("a", 9), Some(1), "existing keys stay accessible");
         map.evict(|deadline| *deadline <= 1);
         assert_eq!([touch("c", 3), touch("b", 9)], [Some(3), Some(2)]);
+    }
+
+    #[test]
+    fn eviction_shrinks_only_a_mostly_empty_map() {
+        let map = ExpiringMap::new(usize::MAX);
+        for key in 0..1_000 {
+            map.update(key, || key, |_| ());
+        }
+        map.evict(|value| *value >= 800);
+        assert!(map.entries.lock().capacity() >= 1_000);
+        map.evict(|value| *value >= 10);
+        assert!(map.entries.lock().capacity() < 100);
     }
 }

@@ -2,7 +2,7 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// Limits how many permits each key holds at once. It only stores keys that hold a permit.
 pub struct KeyedSemaphore<K>(Arc<Mutex<HashMap<K, u32>>>);
@@ -22,7 +22,7 @@ impl<K> Default for KeyedSemaphore<K> {
 impl<K: Hash + Eq + Clone> KeyedSemaphore<K> {
     /// Acquires a permit if `key` holds fewer than `max`.
     pub fn try_acquire(&self, key: K, max: u32) -> Option<Permit<K>> {
-        let mut counts = self.lock();
+        let mut counts = self.0.lock();
         let count = counts.get(&key).copied().unwrap_or(0);
         if count >= max {
             return None;
@@ -36,22 +36,18 @@ impl<K: Hash + Eq + Clone> KeyedSemaphore<K> {
 impl<K: Hash + Eq> KeyedSemaphore<K> {
     /// Returns whether a permit is available for `key`, without acquiring it.
     pub fn is_available(&self, key: &K, max: u32) -> bool {
-        self.lock().get(key).is_none_or(|count| *count < max)
+        self.0.lock().get(key).is_none_or(|count| *count < max)
     }
 
     /// Releases a permit that was [forgotten](Permit::forget).
     pub fn release(&self, key: &K) {
-        let mut counts = self.lock();
+        let mut counts = self.0.lock();
         if let Some(count) = counts.get_mut(key) {
             *count -= 1;
             if *count == 0 {
                 counts.remove(key);
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<K, u32>> {
-        self.0.lock()
     }
 }
 
@@ -86,6 +82,6 @@ mod tests {
         assert!(semaphore.is_available(&"ann", 2));
         semaphore.release(&"ann");
         assert!(semaphore.try_acquire("ann", 0).is_none());
-        assert!(semaphore.lock().is_empty());
+        assert!(semaphore.0.lock().is_empty());
     }
 }

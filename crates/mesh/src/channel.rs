@@ -51,38 +51,15 @@ impl Channel {
         recv: RecvStream,
         link: Option<LinkGuard>,
     ) -> Self {
-        let ends = Arc::new(Ends { peer, relay: None, _held: ShutdownGuard::Link(link) });
-        Self {
-            sender: Sender {
-                ends: ends.clone(),
-                out: Some(Out::Quic(send)),
-                outbox: Outbox::default(),
-                shared_features: None,
-            },
-            receiver: Receiver { ends, inflow: Inflow::Quic(recv), inbox: Inbox::default() },
-        }
+        let ends = Ends { peer, relay: None, _held: ShutdownGuard::Link(link) };
+        Self::new(ends, Out::Quic(send), Inflow::Quic(recv))
     }
 
     pub(crate) fn relayed(peer: NodeId, tunnel: Tunnel, link: LinkGuard) -> Self {
-        let ends = Arc::new(Ends {
-            peer,
-            relay: Some(link.peer().clone()),
-            _held: ShutdownGuard::Link(Some(link)),
-        });
+        let relay = Some(link.peer().clone());
+        let ends = Ends { peer, relay, _held: ShutdownGuard::Link(Some(link)) };
         let (read, write) = tokio::io::split(tunnel);
-        Self {
-            sender: Sender {
-                ends: ends.clone(),
-                out: Some(Out::Tls(write)),
-                outbox: Outbox::default(),
-                shared_features: None,
-            },
-            receiver: Receiver {
-                ends,
-                inflow: Inflow::Tls(read, BytesMut::new()),
-                inbox: Inbox::default(),
-            },
-        }
+        Self::new(ends, Out::Tls(write), Inflow::Tls(read, BytesMut::new()))
     }
 
     /// Creates both ends of a channel within this node. Each end holds a token of `open`, which
@@ -96,22 +73,18 @@ impl Channel {
         let (back, returning) = loopback::lane(stop.clone());
         let end = |write, read| {
             let held = ShutdownGuard::Loopback(open.token());
-            let ends = Arc::new(Ends { peer: node.clone(), relay: None, _held: held });
-            Self {
-                sender: Sender {
-                    ends: ends.clone(),
-                    out: Some(Out::Loopback(write)),
-                    outbox: Outbox::default(),
-                    shared_features: None,
-                },
-                receiver: Receiver {
-                    ends,
-                    inflow: Inflow::Loopback(read),
-                    inbox: Inbox::default(),
-                },
-            }
+            let ends = Ends { peer: node.clone(), relay: None, _held: held };
+            Self::new(ends, Out::Loopback(write), Inflow::Loopback(read))
         };
         (end(there, returning), end(back, arriving))
+    }
+
+    fn new(ends: Ends, out: Out, inflow: Inflow) -> Self {
+        let (ends, outbox) = (Arc::new(ends), Outbox::default());
+        Self {
+            sender: Sender { ends: ends.clone(), out: Some(out), outbox, shared_features: None },
+            receiver: Receiver { ends, inflow, inbox: Inbox::default() },
+        }
     }
 
     /// Sets the features that both ends support. `None` means that the peer's features are not

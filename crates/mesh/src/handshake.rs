@@ -127,8 +127,8 @@ fn validate_hello(
         return Err((HandshakeError::Clock { node: proven.clone() }, codes::CLOCK));
     }
     match ctx.peers.link(proven).filter(|link| link.is_healthy()) {
-        Some(kept) if kept.incarnation > hello.incarnation => {
-            let addr = kept.connection.remote_address();
+        Some(existing) if existing.incarnation > hello.incarnation => {
+            let addr = existing.connection.remote_address();
             Err((HandshakeError::Outlived { node: proven.clone(), addr }, codes::OUTLIVED))
         }
         _ => Ok(()),

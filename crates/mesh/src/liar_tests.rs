@@ -24,12 +24,12 @@ use crate::hostile_peer_tests::{DEADLINE, Rogue, node, options};
 use crate::node::Mesh;
 use crate::tls::{SERVER_NAME, Tls};
 
-fn only(names: &[&str]) -> Admission {
+fn admit_only(names: &[&str]) -> Admission {
     let named = names.iter().map(|name| node(name)).collect();
     Admission { named: Some(named), revoked: BTreeSet::new() }
 }
 
-async fn refused(rogue: &Rogue) -> (VarInt, String) {
+async fn close_reason(rogue: &Rogue) -> (VarInt, String) {
     match timeout(DEADLINE, rogue.connection.closed()).await.unwrap() {
         ConnectionError::ApplicationClosed(close) => {
             (close.error_code, String::from_utf8_lossy(&close.reason).into_owned())
@@ -38,7 +38,7 @@ async fn refused(rogue: &Rogue) -> (VarInt, String) {
     }
 }
 
-async fn sees(mesh: &Mesh, other: &str, is_alive: bool) {
+async fn wait_for_liveness(mesh: &Mesh, other: &str, is_alive: bool) {
     let mut membership = mesh.membership();
     let seen = membership.wait_for(|now| now.is_alive(&node(other)) == is_alive);
     timeout(DEADLINE, seen).await.unwrap().unwrap();
@@ -48,10 +48,10 @@ async fn sees(mesh: &Mesh, other: &str, is_alive: bool) {
 async fn an_unlisted_node_gets_no_link_despite_a_valid_certificate() {
     let ca = MeshCa::create().unwrap();
     let mut options = options(&ca, "r1/core/1");
-    options.admission = only(&["r1/core/1", "r2/core/1"]);
+    options.admission = admit_only(&["r1/core/1", "r2/core/1"]);
     let mesh = Mesh::start(options).unwrap();
     let rogue = Rogue::connect(&ca, "r1/edge/9", &mesh).await.unwrap();
-    let (code, why) = refused(&rogue).await;
+    let (code, why) = close_reason(&rogue).await;
     assert_eq!(code, codes::NOT_ADMITTED);
     assert!(why.contains("r1/edge/9") && why.contains("nodes.toml"), "{why}");
     assert!(mesh.links().is_empty());
@@ -61,20 +61,20 @@ async fn an_unlisted_node_gets_no_link_despite_a_valid_certificate() {
 async fn an_unlisted_or_revoked_node_loses_its_link_and_reconnects_when_readmitted() {
     let ca = MeshCa::create().unwrap();
     let one = Mesh::start(options(&ca, "r1/core/1")).unwrap();
-    let mut theirs = options(&ca, "r2/core/1");
-    theirs.peers = vec![(one.node().clone(), one.local_addr())];
-    let serial = crate::proof::serial_of(&theirs.identity.chain[0]).unwrap();
-    let two = Mesh::start(theirs).unwrap();
-    sees(&one, "r2/core/1", true).await;
-    one.admit(only(&["r1/core/1"]));
-    sees(&one, "r2/core/1", false).await;
+    let mut peer_options = options(&ca, "r2/core/1");
+    peer_options.peers = vec![(one.node().clone(), one.local_addr())];
+    let serial = crate::proof::serial_of(&peer_options.identity.chain[0]).unwrap();
+    let two = Mesh::start(peer_options).unwrap();
+    wait_for_liveness(&one, "r2/core/1", true).await;
+    one.admit(admit_only(&["r1/core/1"]));
+    wait_for_liveness(&one, "r2/core/1", false).await;
     assert!(one.links().iter().all(|link| !link.up));
-    one.admit(only(&["r1/core/1", "r2/core/1"]));
-    sees(&one, "r2/core/1", true).await;
+    one.admit(admit_only(&["r1/core/1", "r2/core/1"]));
+    wait_for_liveness(&one, "r2/core/1", true).await;
     one.admit(Admission { named: None, revoked: [serial].into() });
-    sees(&one, "r2/core/1", false).await;
+    wait_for_liveness(&one, "r2/core/1", false).await;
     one.admit(Admission::default());
-    sees(&one, "r2/core/1", true).await;
+    wait_for_liveness(&one, "r2/core/1", true).await;
     drop(two);
 }
 
@@ -82,14 +82,14 @@ async fn an_unlisted_or_revoked_node_loses_its_link_and_reconnects_when_readmitt
 async fn a_link_is_closed_when_its_certificate_is_no_longer_trusted() {
     let (ours, next) = (MeshCa::create().unwrap(), MeshCa::create().unwrap());
     let one = Mesh::start(options(&ours, "r1/core/1")).unwrap();
-    let mut theirs = options(&ours, "r2/core/1");
-    theirs.peers = vec![(one.node().clone(), one.local_addr())];
-    let two = Mesh::start(theirs).unwrap();
-    sees(&one, "r2/core/1", true).await;
+    let mut peer_options = options(&ours, "r2/core/1");
+    peer_options.peers = vec![(one.node().clone(), one.local_addr())];
+    let two = Mesh::start(peer_options).unwrap();
+    wait_for_liveness(&one, "r2/core/1", true).await;
     one.renew(next.issue(one.node()).unwrap()).unwrap();
-    sees(&one, "r2/core/1", false).await;
+    wait_for_liveness(&one, "r2/core/1", false).await;
     two.renew(next.issue(two.node()).unwrap()).unwrap();
-    sees(&one, "r2/core/1", true).await;
+    wait_for_liveness(&one, "r2/core/1", true).await;
 }
 
 #[tokio::test]
@@ -102,7 +102,7 @@ async fn a_node_with_a_mismatched_world_or_clock_is_rejected_with_a_reason() {
     let world = WorldDigests { digest: 1, founding: vec![(ZoneId(2), 9)] };
     let hello = wire::stream::Hello { world, ..rogue.hello(&node("r2/core/7")) };
     let _control = rogue.say(hello).await;
-    let (code, why) = refused(&rogue).await;
+    let (code, why) = close_reason(&rogue).await;
     assert_eq!(code, codes::WORLD_MISMATCH);
     assert!(why.contains("r2/core/7") && why.contains("zone 2"), "{why}");
 
@@ -110,7 +110,7 @@ async fn a_node_with_a_mismatched_world_or_clock_is_rejected_with_a_reason() {
     let incarnation = clock::unix_ms() + 25 * 3_600_000;
     let _control =
         rogue.say(wire::stream::Hello { incarnation, ..rogue.hello(&node("r2/core/7")) }).await;
-    let (code, why) = refused(&rogue).await;
+    let (code, why) = close_reason(&rogue).await;
     assert_eq!(code, codes::CLOCK);
     assert!(why.contains("clock"), "{why}");
 
@@ -138,14 +138,14 @@ async fn the_newer_of_two_processes_with_one_id_wins_and_the_older_is_notified()
     };
     let now = clock::unix_ms();
     let earlier = start(now - 1_000);
-    sees(&one, "r2/core/1", true).await;
+    wait_for_liveness(&one, "r2/core/1", true).await;
     let later = start(now);
-    let told = async {
+    let notified = async {
         while earlier.outlived().is_none() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(DEADLINE, told).await.unwrap();
+    timeout(DEADLINE, notified).await.unwrap();
     let why = earlier.outlived().unwrap();
     assert!(why.contains(&later.local_addr().to_string()), "{why}");
     assert_eq!(later.outlived(), None);
@@ -154,7 +154,7 @@ async fn the_newer_of_two_processes_with_one_id_wins_and_the_older_is_notified()
 }
 
 /// Encodes a gossip datagram with the given updates, in foca's format.
-fn gossip(from: &Member, to: &Member, news: &[foca::Member<Member>]) -> Bytes {
+fn gossip(from: &Member, to: &Member, updates: &[foca::Member<Member>]) -> Bytes {
     let header = foca::Header {
         src: from.clone(),
         src_incarnation: 0,
@@ -162,9 +162,9 @@ fn gossip(from: &Member, to: &Member, news: &[foca::Member<Member>]) -> Bytes {
         message: foca::Message::Gossip,
     };
     let mut bytes = [&b"w"[..], &postcard::to_stdvec(&header).unwrap()].concat();
-    bytes.extend_from_slice(&u16::try_from(news.len()).unwrap().to_be_bytes());
-    for one in news {
-        bytes.extend_from_slice(&postcard::to_stdvec(one).unwrap());
+    bytes.extend_from_slice(&u16::try_from(updates.len()).unwrap().to_be_bytes());
+    for update in updates {
+        bytes.extend_from_slice(&postcard::to_stdvec(update).unwrap());
     }
     bytes.into()
 }
@@ -175,11 +175,11 @@ fn gossip(from: &Member, to: &Member, news: &[foca::Member<Member>]) -> Bytes {
 async fn false_gossip_cannot_remove_nodes_from_the_mesh() {
     let ca = MeshCa::create().unwrap();
     let one = Mesh::start(options(&ca, "r1/core/1")).unwrap();
-    let mut theirs = options(&ca, "r2/core/1");
-    theirs.peers = vec![(one.node().clone(), one.local_addr())];
-    let two = Mesh::start(theirs).unwrap();
-    sees(&one, "r2/core/1", true).await;
-    sees(&two, "r1/core/1", true).await;
+    let mut peer_options = options(&ca, "r2/core/1");
+    peer_options.peers = vec![(one.node().clone(), one.local_addr())];
+    let two = Mesh::start(peer_options).unwrap();
+    wait_for_liveness(&one, "r2/core/1", true).await;
+    wait_for_liveness(&two, "r1/core/1", true).await;
     let (rogue, _control) = Rogue::shaken_hands(&ca, "r3/edge/9", &one).await;
     let incarnation =
         |of: &Mesh, name: &str| of.membership().borrow().nodes[&node(name)].incarnation;
@@ -187,8 +187,8 @@ async fn false_gossip_cannot_remove_nodes_from_the_mesh() {
         |name: &str, addr, incarnation| Member { incarnation, ..Member::unknown(node(name), addr) };
     let me = member("r3/edge/9", rogue.endpoint.local_addr().unwrap(), 1);
     let victim = member("r2/core/1", two.local_addr(), incarnation(&one, "r2/core/1"));
-    let itself = member("r1/core/1", one.local_addr(), incarnation(&one, "r1/core/1"));
-    let news: Vec<_> = [&victim, &itself]
+    let receiver = member("r1/core/1", one.local_addr(), incarnation(&one, "r1/core/1"));
+    let updates: Vec<_> = [&victim, &receiver]
         .into_iter()
         .flat_map(|target| {
             let highest = Member { incarnation: u64::MAX, change: u32::MAX, ..target.clone() };
@@ -203,7 +203,7 @@ async fn false_gossip_cannot_remove_nodes_from_the_mesh() {
     let mut membership = one.membership();
     membership.mark_unchanged();
     for _ in 0..20 {
-        rogue.connection.send_datagram(gossip(&me, &itself, &news)).unwrap();
+        rogue.connection.send_datagram(gossip(&me, &receiver, &updates)).unwrap();
         tokio::time::sleep(Duration::from_millis(25)).await;
         let now = membership.borrow_and_update().clone();
         assert!(now.is_serving(&node("r2/core/1")), "{now:?}");
@@ -223,26 +223,26 @@ async fn an_unknown_address_must_pass_address_validation_before_a_handshake() {
     let mesh = Mesh::start(options(&ca, "r1/core/1")).unwrap();
     let relay = UdpSocket::bind("127.0.0.1:0").unwrap();
     relay.set_read_timeout(Some(DEADLINE)).unwrap();
-    let (to, through) = (mesh.local_addr(), relay.local_addr().unwrap());
+    let (to, relay_addr) = (mesh.local_addr(), relay.local_addr().unwrap());
     let first = std::thread::spawn(move || {
         let mut packet = [0; 2048];
         let (sent, _) = relay.recv_from(&mut packet).unwrap();
         let outside = UdpSocket::bind("127.0.0.2:0").unwrap();
         outside.set_read_timeout(Some(DEADLINE)).unwrap();
         outside.send_to(&packet[..sent], to).unwrap();
-        let (got, _) = outside.recv_from(&mut packet).unwrap();
+        let (received, _) = outside.recv_from(&mut packet).unwrap();
         let is_retry = packet[0] & 0xf0 == 0xf0;
         outside.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
         let more = outside.recv_from(&mut packet).is_ok();
-        (sent, got, is_retry, more)
+        (sent, received, is_retry, more)
     });
     let me: NodeId = node("r2/core/1");
     let tls = Tls::new(&me, ca.issue(&me).unwrap()).unwrap();
     let endpoint = Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
     let config = ClientConfig::new(std::sync::Arc::new(tls.quic_client(mesh.node()).unwrap()));
-    let _dialling = endpoint.connect_with(config, through, SERVER_NAME).unwrap();
-    let (sent, got, is_retry, more) =
+    let _dialling = endpoint.connect_with(config, relay_addr, SERVER_NAME).unwrap();
+    let (sent, received, is_retry, more) =
         tokio::task::spawn_blocking(|| first.join().unwrap()).await.unwrap();
     assert!(is_retry && !more, "one Retry, and no handshake");
-    assert!(got < sent, "a packet of {sent} bytes triggered a response of {got} bytes");
+    assert!(received < sent, "a packet of {sent} bytes triggered a response of {received} bytes");
 }

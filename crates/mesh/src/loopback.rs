@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use quinn::VarInt;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -45,12 +45,6 @@ enum End {
     Reset(VarInt),
 }
 
-impl Lane {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-}
-
 /// The writing end of one direction. Dropping it finishes the stream after the data already
 /// written.
 pub(crate) struct WriteEnd(Arc<Lane>);
@@ -86,7 +80,7 @@ impl WriteEnd {
     }
 
     fn try_write(&self, chunks: &mut [Bytes]) -> Result<Option<(usize, usize)>, String> {
-        let mut state = self.0.state();
+        let mut state = self.0.state.lock();
         if let Some(code) = state.stopped {
             return Err(format!("the peer stopped reading: {}", codes::name(code)));
         }
@@ -119,13 +113,13 @@ impl WriteEnd {
 
     /// Finishes the stream. The reader still receives all data written so far.
     pub(crate) fn finish(&self) {
-        self.0.state().end.get_or_insert(End::Finished);
+        self.0.state.lock().end.get_or_insert(End::Finished);
         self.0.readable.notify_one();
     }
 
     /// Resets the stream. Buffered data is lost, and the reader receives an error.
     pub(crate) fn reset(&self, code: VarInt) {
-        let mut state = self.0.state();
+        let mut state = self.0.state.lock();
         if state.end.is_none() {
             *state = State { end: Some(End::Reset(code)), ..State::default() };
         }
@@ -146,7 +140,7 @@ impl ReadEnd {
     pub(crate) async fn read(&self) -> Result<Option<VecDeque<Bytes>>, String> {
         loop {
             {
-                let mut state = self.0.state();
+                let mut state = self.0.state.lock();
                 if !state.chunks.is_empty() {
                     state.bytes = 0;
                     let chunks = std::mem::take(&mut state.chunks);
@@ -173,7 +167,7 @@ impl ReadEnd {
 
     /// Stops reading. Buffered data is lost, and the writer receives `code` as an error.
     pub(crate) fn stop(&self, code: VarInt) {
-        let mut state = self.0.state();
+        let mut state = self.0.state.lock();
         state.stopped.get_or_insert(code);
         state.chunks.clear();
         state.bytes = 0;

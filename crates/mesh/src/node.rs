@@ -1,6 +1,7 @@
 //! The [`Mesh`] handle: startup, the public API and shutdown.
 
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -181,8 +182,13 @@ impl Mesh {
     ///
     /// # Errors
     /// See [`OpenError`].
-    pub async fn open(&self, peer: &NodeId, purpose: Purpose) -> Result<Channel, OpenError> {
-        open::open(self.ctx(), peer, &purpose).await
+    pub fn open<'a>(
+        &'a self,
+        peer: &'a NodeId,
+        purpose: Purpose,
+    ) -> Pin<Box<dyn Future<Output = Result<Channel, OpenError>> + Send + 'a>> {
+        // Boxed, so that the relay's TLS handshake is not compiled again in every calling crate.
+        Box::pin(async move { open::open(self.ctx(), peer, &purpose).await })
     }
 
     /// Waits for the next incoming channel and returns it with the authenticated peer and its

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use wire::NodeId;
 
@@ -24,23 +24,19 @@ struct FeedbackState {
 }
 
 impl PeerFeedback {
-    fn lock(&self) -> MutexGuard<'_, FeedbackState> {
-        self.state.lock()
-    }
-
     /// Records that a peer has declared this node dead.
     pub(crate) fn dead(&self, peer: &NodeId) {
-        self.lock().dead.insert(peer.clone(), Instant::now());
+        self.state.lock().dead.insert(peer.clone(), Instant::now());
     }
 
     /// Records that a peer rejected this node because a newer incarnation of it is connected.
     pub(crate) fn outlived(&self, why: String) {
-        self.lock().outlived = Some((Instant::now(), why));
+        self.state.lock().outlived = Some((Instant::now(), why));
     }
 
     /// Returns the peers that have recently declared this node dead.
     pub(crate) fn held_dead_by(&self) -> Vec<NodeId> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.dead.retain(|_, at| at.elapsed() < FEEDBACK_TTL);
         state.dead.keys().cloned().collect()
     }
@@ -48,7 +44,7 @@ impl PeerFeedback {
     /// Returns the rejection message if a peer has recently rejected this node in favor of a newer
     /// incarnation.
     pub(crate) fn is_outlived(&self) -> Option<String> {
-        let state = self.lock();
+        let state = self.state.lock();
         state
             .outlived
             .as_ref()

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use wire::NodeId;
@@ -81,10 +81,6 @@ impl PeerTable {
         Self { me, peers: Mutex::default(), changes: watch::Sender::new(0) }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Peer>> {
-        self.peers.lock()
-    }
-
     /// Returns a watch that fires on every future link change.
     pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         let mut changes = self.changes.subscribe();
@@ -122,7 +118,7 @@ impl PeerTable {
         if *node == self.me {
             return false;
         }
-        let mut peers = self.lock();
+        let mut peers = self.peers.lock();
         let new = !peers.contains_key(node);
         if new && peers.len() >= NODES_MAX {
             tracing::warn!(node = %self.me, peer = %node, "peer table is full, ignoring this node");
@@ -134,7 +130,8 @@ impl PeerTable {
 
     /// Returns all peers with their addresses.
     pub(crate) fn addresses(&self) -> Vec<(NodeId, SocketAddr)> {
-        self.lock()
+        self.peers
+            .lock()
             .iter()
             .filter_map(|(node, peer)| Some((node.clone(), peer.address(0)?)))
             .collect()
@@ -143,12 +140,12 @@ impl PeerTable {
     /// Returns the address for the next dial. Attempts alternate between the learned and the
     /// configured address.
     pub(crate) fn address(&self, node: &NodeId) -> Option<SocketAddr> {
-        self.lock().get(node).and_then(|peer| peer.address(peer.failures))
+        self.peers.lock().get(node).and_then(|peer| peer.address(peer.failures))
     }
 
     /// Returns the signal that requests an immediate dial to `node`.
     pub(crate) fn wanted(&self, node: &NodeId) -> Arc<Notify> {
-        self.lock().entry(node.clone()).or_default().wanted.clone()
+        self.peers.lock().entry(node.clone()).or_default().wanted.clone()
     }
 
     /// Returns whether any known peer has this IP address.
@@ -156,36 +153,37 @@ impl PeerTable {
         let ip = ip.to_canonical();
         let is_at =
             |addr: Option<SocketAddr>| addr.is_some_and(|addr| addr.ip().to_canonical() == ip);
-        self.lock()
+        self.peers
+            .lock()
             .values()
             .any(|peer| is_at(peer.static_addr) || is_at(peer.learned.map(|(_, addr)| addr)))
     }
 
     /// Removes a peer that is no longer admitted.
     pub(crate) fn remove(&self, node: &NodeId) {
-        self.lock().remove(node);
+        self.peers.lock().remove(node);
         self.notify_change();
     }
 
     /// Returns the active link to `node`.
     pub(crate) fn link(&self, node: &NodeId) -> Option<Arc<Link>> {
-        self.lock().get(node)?.link.clone()
+        self.peers.lock().get(node)?.link.clone()
     }
 
     /// Returns the id of the last lost link to `node`.
     pub(crate) fn lost(&self, node: &NodeId) -> Option<u64> {
-        self.lock().get(node)?.lost.map(|lost| lost.id)
+        self.peers.lock().get(node)?.lost.map(|lost| lost.id)
     }
 
     /// Returns all active links.
     pub(crate) fn links(&self) -> Vec<Arc<Link>> {
-        self.lock().values().filter_map(|peer| peer.link.clone()).collect()
+        self.peers.lock().values().filter_map(|peer| peer.link.clone()).collect()
     }
 
     /// Records a failed dial. Returns `true` for the first failure since the last link, which is
     /// the one to log.
     pub(crate) fn failed(&self, node: &NodeId, why: String) -> bool {
-        let first = self.lock().get_mut(node).is_some_and(|peer| {
+        let first = self.peers.lock().get_mut(node).is_some_and(|peer| {
             peer.failures = peer.failures.saturating_add(1);
             peer.why = why;
             peer.failures == 1
@@ -197,7 +195,7 @@ impl PeerTable {
     /// Chooses between a new link and the active one. `lost` is the id of the link that the dialer
     /// reported as lost.
     pub(crate) fn install(&self, link: &Arc<Link>, lost: Option<u64>) -> Installed {
-        let mut peers = self.lock();
+        let mut peers = self.peers.lock();
         let peer = peers.entry(link.peer.clone()).or_default();
         if let Some(kept) = &peer.link
             && kept.connection.close_reason().is_none()
@@ -220,7 +218,7 @@ impl PeerTable {
 
     /// Records the loss of a link. Returns `true` if it was the active link.
     pub(crate) fn lose(&self, link: &Arc<Link>) -> bool {
-        let kept = self.lock().get_mut(&link.peer).is_some_and(|peer| {
+        let kept = self.peers.lock().get_mut(&link.peer).is_some_and(|peer| {
             let kept = peer.link.as_ref().is_some_and(|kept| Arc::ptr_eq(kept, link));
             if kept {
                 peer.link = None;
@@ -236,7 +234,7 @@ impl PeerTable {
     /// Removes a peer that is known only through gossip. Returns `false` if the peer has a link or
     /// a configured address.
     pub(crate) fn forget(&self, node: &NodeId) -> bool {
-        let mut peers = self.lock();
+        let mut peers = self.peers.lock();
         let gone =
             peers.get(node).is_some_and(|peer| peer.link.is_none() && peer.static_addr.is_none());
         if gone {
@@ -258,7 +256,7 @@ impl PeerTable {
 
     /// Records a peer's report of its healthy links.
     pub(crate) fn reported(&self, link: &Link, links: Vec<(NodeId, u32)>) {
-        if let Some(peer) = self.lock().get_mut(&link.peer) {
+        if let Some(peer) = self.peers.lock().get_mut(&link.peer) {
             peer.reported = links
                 .into_iter()
                 .map(|(node, micros)| (node, Duration::from_micros(micros.into())))
@@ -271,7 +269,7 @@ impl PeerTable {
     /// reports a link. Returns nothing if this node has several peers and no healthy link at all,
     /// because it may itself be isolated.
     pub(crate) fn unheard(&self) -> Vec<(NodeId, u64)> {
-        let peers = self.lock();
+        let peers = self.peers.lock();
         let silent = peers.iter().filter_map(|(node, peer)| match &peer.link {
             Some(link) if link.is_healthy() => None,
             Some(link) => Some((node, link.incarnation)),
@@ -295,7 +293,7 @@ impl PeerTable {
         target: &NodeId,
         drains: impl Fn(&NodeId) -> bool,
     ) -> Option<Routes> {
-        let peers = self.lock();
+        let peers = self.peers.lock();
         let peer = peers.get(target)?;
         let legs = peers.iter().filter_map(|(via, relay)| {
             let link = relay.link.as_ref().filter(|link| link.is_healthy())?;
@@ -317,7 +315,7 @@ impl PeerTable {
 
     /// Returns the ids of all known peers.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
-        self.lock().keys().cloned().collect()
+        self.peers.lock().keys().cloned().collect()
     }
 }
 

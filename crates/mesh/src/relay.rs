@@ -75,22 +75,22 @@ pub(crate) async fn carry(ctx: &NodeContext, from: &Arc<Link>, target: &NodeId, 
     };
     let link = ctx.peers.link(target).filter(|link| link.is_healthy() && *target != from.peer);
     let Some(link) = link else { return channel.refuse(codes::NO_ROUTE) };
-    let _both = (from.hold(), link.hold());
+    let _link_guards = (from.hold(), link.hold());
     let onward = async {
         let (send, recv) = link.connection.open_bi().await.ok()?;
         let mut onward = Channel::direct(target.clone(), send, recv, None);
         onward.halves().0.send(StreamHeader::Relayed(from.peer.clone()).to_bytes()).await.ok()?;
         onward.into_raw()
     };
-    let Some(mut there) = timeout(STREAM_TIMEOUT, onward).await.ok().flatten() else {
+    let Some(mut outbound) = timeout(STREAM_TIMEOUT, onward).await.ok().flatten() else {
         return channel.refuse(codes::NO_ROUTE);
     };
-    let Some(here) = channel.into_raw() else { return };
+    let Some(inbound) = channel.into_raw() else { return };
     tracing::debug!(node = %ctx.node, peer = %from.peer, %target, "relaying");
-    if !here.ahead.is_empty() && there.send.write_chunk(here.ahead).await.is_err() {
+    if !inbound.ahead.is_empty() && outbound.send.write_chunk(inbound.ahead).await.is_err() {
         return;
     }
-    tokio::join!(pump(here.recv, there.send), pump(there.recv, here.send));
+    tokio::join!(pump(inbound.recv, outbound.send), pump(outbound.recv, inbound.send));
 }
 
 /// Forwards one direction. Backpressure propagates, because nothing more is read until the write
@@ -139,8 +139,8 @@ pub(crate) async fn accept_relayed(
     origin: &NodeId,
     channel: Channel,
 ) {
-    let landed = timeout(HEADER_TIMEOUT, handshake(ctx, via, channel)).await;
-    let (peer, purpose, channel) = match landed {
+    let accepted = timeout(HEADER_TIMEOUT, handshake(ctx, via, channel)).await;
+    let (peer, purpose, channel) = match accepted {
         Ok(Ok(arrival)) => arrival,
         Ok(Err(error)) => {
             tracing::warn!(node = %ctx.node, via = %via.peer, %origin, %error, "relayed channel rejected");

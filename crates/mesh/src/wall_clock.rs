@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tasks::clock;
 use tokio::time::Instant;
 
@@ -38,17 +38,13 @@ impl WallClock {
         Self { state: Arc::new(Mutex::new(state)) }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     /// Returns the milliseconds since the Unix epoch. A jump of this machine's clock is ignored
     /// until it has been checked against the peers. The fail point lets a simulator mutant skip all
     /// correction.
     #[must_use]
     pub fn unix_ms(&self) -> u64 {
         fail::fail_point!("own-clock-is-enough", |_| clock::unix_ms());
-        let state = self.lock();
+        let state = self.state.lock();
         let (wall, expected) = (clock::unix_ms(), state.expected());
         let has_leapt = signed_difference(wall, expected).abs() > LEAP;
         let now = if has_leapt { expected } else { wall };
@@ -57,7 +53,7 @@ impl WallClock {
 
     /// Samples this machine's clock and returns how far it has jumped, in milliseconds.
     pub(crate) fn sample(&self) -> i64 {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let leapt = signed_difference(clock::unix_ms(), state.expected());
         state.last_sample = (clock::unix_ms(), Instant::now());
         // The caller applies a jump to the peers' offsets, which keeps the time correct until their
@@ -67,7 +63,7 @@ impl WallClock {
     }
 
     pub(crate) fn correct(&self, ahead: i64) {
-        self.lock().correction = if ahead.abs() > TOLERANCE { -ahead } else { 0 };
+        self.state.lock().correction = if ahead.abs() > TOLERANCE { -ahead } else { 0 };
     }
 }
 
@@ -94,7 +90,7 @@ mod tests {
     fn small_differences_are_left_alone_and_large_ones_corrected() {
         let wall = WallClock::new();
         wall.correct(TOLERANCE);
-        assert_eq!(wall.lock().correction, 0);
+        assert_eq!(wall.state.lock().correction, 0);
         wall.correct(26 * 3_600_000);
         let corrected = clock::unix_ms() - wall.unix_ms();
         assert!(corrected.abs_diff(26 * 3_600_000) < 1_000, "{corrected}");
@@ -104,7 +100,7 @@ mod tests {
     fn a_clock_jump_is_ignored_until_the_next_sample() {
         let wall = WallClock::new();
         // Simulate a jump of one day since the last sample.
-        wall.lock().last_sample.0 -= DAY as u64;
+        wall.state.lock().last_sample.0 -= DAY as u64;
         assert!(clock::unix_ms() - wall.unix_ms() > DAY as u64 - 1_000);
         assert!(wall.sample().abs_diff(DAY) < 1_000);
         assert_eq!(wall.sample(), 0);

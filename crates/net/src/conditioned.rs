@@ -129,12 +129,6 @@ impl DelayHeap {
     }
 }
 
-impl Queue {
-    fn lock(&self) -> parking_lot::MutexGuard<'_, DelayHeap> {
-        self.pending.lock()
-    }
-}
-
 impl DelayedUdp {
     fn start(socket: std::net::UdpSocket, gate: Gate) -> io::Result<Self> {
         let socket = Arc::new(UdpSocket::from_std(socket)?);
@@ -147,7 +141,7 @@ impl DelayedUdp {
 /// Sends the queued datagrams in order as they become due.
 async fn carry(socket: Arc<UdpSocket>, queue: Arc<Queue>) {
     loop {
-        let next = queue.lock().heap.peek().map(|Reverse(delayed)| delayed.due);
+        let next = queue.pending.lock().heap.peek().map(|Reverse(delayed)| delayed.due);
         match next {
             None => queue.sooner.notified().await,
             Some(due) => tokio::select! {
@@ -157,7 +151,7 @@ async fn carry(socket: Arc<UdpSocket>, queue: Arc<Queue>) {
         }
         let now = Instant::now();
         loop {
-            let delayed = queue.lock().pop_due(now);
+            let delayed = queue.pending.lock().pop_due(now);
             let Some(delayed) = delayed else { break };
             // A failed send counts as packet loss.
             let _ = socket.send_to(&delayed.datagram, delayed.to).await;
@@ -176,7 +170,8 @@ impl VirtualUdp for DelayedUdp {
                 let direct = delay.is_zero() && self.socket.try_send_to(datagram, to).is_ok();
                 if !direct {
                     let region = conditions.region_of(to).unwrap_or(self.gate.region());
-                    if self.queue.lock().push(region, Instant::now() + delay, to, datagram) {
+                    if self.queue.pending.lock().push(region, Instant::now() + delay, to, datagram)
+                    {
                         self.queue.sooner.notify_one();
                     }
                 }
@@ -267,7 +262,7 @@ mod tests {
         conditions.cut(1, 2);
         near.send(to, b"cut").unwrap();
         let arrived = async {
-            while !near.queue.lock().heap.is_empty() {
+            while !near.queue.pending.lock().heap.is_empty() {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::{Instant, Sleep};
 
 use crate::conditions::{Conditions, Delivery, Gate};
@@ -46,7 +46,7 @@ impl Net for MemoryNet {
         if bind.port() == 0 {
             bind = (Ipv4Addr::from_bits(NEXT.fetch_add(1, Ordering::Relaxed)), 7400).into();
         }
-        let mut inboxes = inboxes();
+        let mut inboxes = INBOXES.lock();
         if inboxes.contains_key(&bind) {
             return Err(io::ErrorKind::AddrInUse.into());
         }
@@ -77,10 +77,6 @@ struct Inbox {
     reader: Option<Waker>,
 }
 
-fn inboxes() -> MutexGuard<'static, BTreeMap<SocketAddr, Inbox>> {
-    INBOXES.lock()
-}
-
 #[derive(Debug)]
 struct Socket {
     address: SocketAddr,
@@ -90,7 +86,7 @@ struct Socket {
 impl VirtualUdp for Socket {
     fn send(&self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
         if let Delivery::Arrives(delay) = self.gate.conditions().delivery(self.gate.region(), to)
-            && let Some(inbox) = inboxes().get_mut(&to)
+            && let Some(inbox) = INBOXES.lock().get_mut(&to)
         {
             inbox.count += 1;
             let due = Instant::now() + delay.max(LATENCY_MIN);
@@ -107,7 +103,7 @@ impl VirtualUdp for Socket {
         cx: &mut Context<'_>,
         buf: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>> {
-        let mut inboxes = inboxes();
+        let mut inboxes = INBOXES.lock();
         let inbox = inboxes.get_mut(&self.address).expect("an inbox lives as long as its socket");
         inbox.reader = Some(cx.waker().clone());
         let Some(first) = inbox.queue.first_entry() else { return Poll::Pending };
@@ -130,7 +126,7 @@ impl VirtualUdp for Socket {
 impl Drop for Socket {
     fn drop(&mut self) {
         // Dropping the reader's waker can drop another socket, so release the lock first.
-        let inbox = inboxes().remove(&self.address);
+        let inbox = INBOXES.lock().remove(&self.address);
         drop(inbox);
     }
 }

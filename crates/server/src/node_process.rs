@@ -58,6 +58,7 @@ use wire::version::Features;
 use self::config::{CoreConfig, EdgeConfig, Role};
 pub use self::config::{core_example, edge_example, worker_example};
 use self::context::NodeContext;
+pub use self::context::read_world;
 use self::lifecycle::Lifecycle;
 use self::outages::Outages;
 use self::store::Health;
@@ -287,9 +288,8 @@ impl Process {
             Arc::clone(&context.world),
             shared.addresses.subscribe(),
             Arc::clone(&shared.outages),
-            shared.tasks.stopping(),
         );
-        shared.tasks.spawn("regions", regions);
+        shared.tasks.spawn_until_stop("regions", regions);
         if shared.node.set(node.clone()).is_err() {
             bail!("the node was started twice");
         }
@@ -317,9 +317,8 @@ impl Process {
             Arc::clone(&context.world),
             config.store.datacenters.values().cloned().collect(),
             Arc::clone(&shared.outages),
-            shared.tasks.stopping(),
         );
-        shared.tasks.spawn("datacenters", datacenters);
+        shared.tasks.spawn_until_stop("datacenters", datacenters);
         if shared.store.set(connection).is_err() {
             bail!("the node was started twice");
         }

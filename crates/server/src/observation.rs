@@ -12,10 +12,10 @@ use tokio::time::{Instant, timeout};
 use crate::assembly::{Component, Node};
 
 /// Time after a membership change during which takeovers are expected.
-const UNSETTLED: Duration = Duration::from_secs(5);
+const TAKEOVER_WINDOW: Duration = Duration::from_secs(5);
 /// Observation interval during that time. It is short so that the timeline shows takeovers in the
 /// right order.
-const UNSETTLED_INTERVAL_MS: u64 = 100;
+const TAKEOVER_INTERVAL_MS: u64 = 100;
 const INTERVAL_MS: u64 = 1_000;
 
 /// Observes the node periodically until its mesh stops.
@@ -29,7 +29,7 @@ pub(crate) async fn record(
     loop {
         recorder.observe(observe(Some(node), health()), unix_ms());
         let interval_ms =
-            if changed.elapsed() < UNSETTLED { UNSETTLED_INTERVAL_MS } else { INTERVAL_MS };
+            if changed.elapsed() < TAKEOVER_WINDOW { TAKEOVER_INTERVAL_MS } else { INTERVAL_MS };
         // Align to the wall clock, so that the samples of all nodes cover the same intervals.
         let pause = Duration::from_millis(interval_ms - unix_ms() % interval_ms);
         match timeout(pause, membership.changed()).await {
@@ -43,18 +43,18 @@ pub(crate) async fn record(
 /// Returns the node's current state. `node` is `None` during startup.
 pub(crate) fn observe(node: Option<&Node>, (state, readiness): (State, Readiness)) -> Observation {
     let (version, Readiness { ready, reasons }) = (env!("CARGO_PKG_VERSION").into(), readiness);
-    let mut now = Observation { version, state, ready, reasons, ..Observation::default() };
-    let Some(node) = node else { return now };
-    now.members = node.mesh.membership().borrow().nodes.keys().cloned().collect();
-    now.links = links(node);
-    now.sessions = node.sessions();
+    let mut observation = Observation { version, state, ready, reasons, ..Observation::default() };
+    let Some(node) = node else { return observation };
+    observation.members = node.mesh.membership().borrow().nodes.keys().cloned().collect();
+    observation.links = links(node);
+    observation.sessions = node.sessions();
     if let Component::Core(core) = &node.component {
         let status = core.status();
-        now.shards = status.shards.iter().filter_map(shard).collect();
-        now.followers = status.followers.iter().filter_map(follower).collect();
-        now.failed_over = core.failed_over();
+        observation.shards = status.shards.iter().filter_map(shard).collect();
+        observation.followers = status.followers.iter().filter_map(follower).collect();
+        observation.failed_over = core.failed_over();
     }
-    now
+    observation
 }
 
 /// Returns the presence counts, or `None` if the node is not an edge.
@@ -65,8 +65,8 @@ pub(crate) fn presence(node: &Node) -> Option<Presence> {
 }
 
 fn links(node: &Node) -> Vec<Link> {
-    let far = node.mesh.links().into_iter().filter(|link| link.peer.region != node.id.region);
-    let links = far.map(|link| Link {
+    let remote = node.mesh.links().into_iter().filter(|link| link.peer.region != node.id.region);
+    let links = remote.map(|link| Link {
         to: link.peer.region,
         rtt_us: link.rtt.filter(|_| link.up).and_then(|rtt| rtt.as_micros().try_into().ok()),
         relayed_via: link.relayed_via.map(|via| via.region),

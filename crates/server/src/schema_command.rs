@@ -1,6 +1,5 @@
 //! `hearth admin schema`: plans, applies and checks the store's keyspaces and tables.
 
-use std::fs;
 use std::path::PathBuf;
 
 use ::store::scylla::schema::{SchemaIssue, Step};
@@ -11,7 +10,7 @@ use serde_json::json;
 use topology::World;
 
 use crate::node_process::config::CoreConfig;
-use crate::node_process::store;
+use crate::node_process::{read_world, store};
 
 /// Manage the keyspaces and tables of the Cassandra or ScyllaDB store
 #[derive(Args, Debug)]
@@ -59,10 +58,7 @@ async fn execute(options: Options) -> anyhow::Result<()> {
     let (Verb::Plan(common) | Verb::Apply(common) | Verb::Check(common)) = &options.verb;
     let config = CoreConfig::read(&common.config)?;
     let who = &config.common.who;
-    let file = who.world.display();
-    let text = fs::read_to_string(&who.world)
-        .with_context(|| format!("cannot read the world file {file}"))?;
-    let world = World::parse(&text).map_err(|errors| anyhow::anyhow!("{file}: {errors}"))?;
+    let world = read_world(&who.world)?;
     let region = world
         .node_named(&who.node)
         .with_context(|| format!("{}: node", common.config.display()))?

@@ -35,7 +35,7 @@ pub struct Bundle {
 struct File {
     content_type: &'static str,
     cache_control: &'static str,
-    plain: Bytes,
+    uncompressed: Bytes,
     /// The compressed content, computed on the first request.
     gzip: OnceLock<Bytes>,
 }
@@ -50,16 +50,16 @@ impl Bundle {
             hash.update(content);
         }
         let digest = hash.digest();
-        let folder = format!("a/{digest:016x}/");
+        let asset_prefix = format!("a/{digest:016x}/");
         let file = |&(path, content): &(&str, &'static [u8])| {
-            let (served_as, cache_control, plain) = match path.strip_prefix("assets/") {
+            let (served_as, cache_control, uncompressed) = match path.strip_prefix("assets/") {
                 Some(name) => {
-                    (folder.clone() + name, "max-age=31536000, immutable", content.into())
+                    (asset_prefix.clone() + name, "max-age=31536000, immutable", content.into())
                 }
-                None => (path.to_owned(), "no-cache", linked_to(&folder, content)),
+                None => (path.to_owned(), "no-cache", rewrite_asset_links(&asset_prefix, content)),
             };
             let (content_type, gzip) = (content_type(path), OnceLock::new());
-            (served_as, File { content_type, cache_control, plain, gzip })
+            (served_as, File { content_type, cache_control, uncompressed, gzip })
         };
         Self { digest, files: Arc::new(dist.iter().map(file).collect()) }
     }
@@ -88,21 +88,22 @@ impl Bundle {
             .header(header::CONTENT_SECURITY_POLICY, policy)
             .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
             .header(header::REFERRER_POLICY, "no-referrer");
-        let response = if list(request, header::IF_NONE_MATCH).any(|it| it.ends_with(&tag)) {
+        let response = if header_values(request, header::IF_NONE_MATCH).any(|it| it.ends_with(&tag))
+        {
             response.status(StatusCode::NOT_MODIFIED).body(Bytes::new())
-        } else if list(request, header::ACCEPT_ENCODING).any(is_gzip) {
-            let body = file.gzip.get_or_init(|| gzip(&file.plain));
+        } else if header_values(request, header::ACCEPT_ENCODING).any(is_gzip) {
+            let body = file.gzip.get_or_init(|| gzip(&file.uncompressed));
             response.header(header::CONTENT_ENCODING, "gzip").body(body.clone())
         } else {
-            response.body(file.plain.clone())
+            response.body(file.uncompressed.clone())
         };
         Some(response.expect("every header is visible ASCII"))
     }
 }
 
-fn linked_to(folder: &str, content: &'static [u8]) -> Bytes {
+fn rewrite_asset_links(asset_prefix: &str, content: &'static [u8]) -> Bytes {
     match std::str::from_utf8(content) {
-        Ok(text) => text.replace("./assets/", &format!("./{folder}")).into(),
+        Ok(text) => text.replace("./assets/", &format!("./{asset_prefix}")).into(),
         Err(_) => content.into(),
     }
 }
@@ -122,13 +123,13 @@ fn content_type(path: &str) -> &'static str {
 /// Builds the Content Security Policy. Some origins come from identity providers, which must not be
 /// able to inject directives or wildcards.
 fn policy(connect_src: &[String]) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || ":/.-_".contains(c);
-    let origins = connect_src.iter().filter(|origin| origin.chars().all(is_plain));
+    let is_safe = |c: char| c.is_ascii_alphanumeric() || ":/.-_".contains(c);
+    let origins = connect_src.iter().filter(|origin| origin.chars().all(is_safe));
     origins.fold(format!("{POLICY}; connect-src 'self'"), |policy, origin| policy + " " + origin)
 }
 
 /// Returns the elements of a list-valued header (RFC 9110, section 5.6.1).
-fn list(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
+fn header_values(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     let lines = headers.get_all(name).into_iter().filter_map(|line| line.to_str().ok());
     lines.flat_map(|line| line.split(',')).map(str::trim)
 }
@@ -139,12 +140,12 @@ fn is_gzip(coding: &str) -> bool {
     name.trim().eq_ignore_ascii_case("gzip") && weight.is_ok_and(|weight| weight > 0.0)
 }
 
-fn gzip(plain: &[u8]) -> Bytes {
-    let mut packed = Vec::new();
-    GzEncoder::new(plain, Compression::best())
-        .read_to_end(&mut packed)
+fn gzip(uncompressed: &[u8]) -> Bytes {
+    let mut compressed = Vec::new();
+    GzEncoder::new(uncompressed, Compression::best())
+        .read_to_end(&mut compressed)
         .expect("reading from memory cannot fail");
-    packed.into()
+    compressed.into()
 }
 
 #[cfg(test)]

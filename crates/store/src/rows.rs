@@ -126,33 +126,6 @@ async fn load(
     Ok(loaded)
 }
 
-/// Reads the changes after `after_ver`, stopping at the first gap.
-async fn change_entries(
-    rows: &impl Rows,
-    id: ConversationId,
-    after_ver: u64,
-    limit: usize,
-) -> Result<Vec<ChangeEntry>, StoreError> {
-    let mut entries = Vec::new();
-    let mut next = after_ver.saturating_add(1);
-    while entries.len() < limit {
-        let end = Partition::last_of_bucket(next);
-        let bucket = Partition::bucket(id, next);
-        let left = limit - entries.len();
-        for (ver, value) in rows.numbered(Kind::Change, &bucket, next..=end, left).await? {
-            if ver != next {
-                return Ok(entries);
-            }
-            entries.push(read::<ChangeRow>(rows, &value)?);
-            next = next.saturating_add(1);
-        }
-        if next <= end {
-            break;
-        }
-    }
-    Ok(entries)
-}
-
 /// Groups ascending seqs into few ranges, allowing small gaps within a range. Several ranges are
 /// needed because an edit may refer to a message far from the others.
 fn runs(seqs: &[u64]) -> Vec<(u64, u64)> {
@@ -241,13 +214,32 @@ impl<S: Rows> Projections for S {
         Ok(out)
     }
 
+    /// Reads the changes after `after_ver`, stopping at the first gap.
     async fn change_entries(
         &self,
         id: ConversationId,
         after_ver: u64,
         limit: usize,
     ) -> Result<Vec<ChangeEntry>, StoreError> {
-        change_entries(self, id, after_ver, limit.min(ROWS_MAX)).await
+        let limit = limit.min(ROWS_MAX);
+        let mut entries = Vec::new();
+        let mut next = after_ver.saturating_add(1);
+        while entries.len() < limit {
+            let end = Partition::last_of_bucket(next);
+            let bucket = Partition::bucket(id, next);
+            let left = limit - entries.len();
+            for (ver, value) in self.numbered(Kind::Change, &bucket, next..=end, left).await? {
+                if ver != next {
+                    return Ok(entries);
+                }
+                entries.push(read::<ChangeRow>(self, &value)?);
+                next = next.saturating_add(1);
+            }
+            if next <= end {
+                break;
+            }
+        }
+        Ok(entries)
     }
 
     async fn placed_changes(

@@ -304,13 +304,14 @@ impl Scylla {
                 ));
             }
         }
+        Ok(self.handle(zones))
+    }
+
+    /// Not part of [`Scylla::store`], because every crate that awaits it would then compile the
+    /// handle's generic methods again, at its own optimisation level.
+    fn handle(&self, zones: Vec<(ZoneId, Statements)>) -> Arc<dyn Store> {
         let zones = Arc::new(zones.into_iter().collect());
-        Ok(Arc::new(Handle {
-            scylla: self.clone(),
-            at: self.options.region,
-            is_local: false,
-            zones,
-        }))
+        Arc::new(Handle { scylla: self.clone(), at: self.options.region, is_local: false, zones })
     }
 
     /// Makes all handles of this connection fail with

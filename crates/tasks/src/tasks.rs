@@ -15,7 +15,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::CatchUnwind;
+use futures_util::future::{BoxFuture, CatchUnwind};
 use parking_lot::Mutex;
 use pin_project_lite::pin_project;
 use tokio::task::JoinHandle;
@@ -79,7 +79,7 @@ impl Tasks {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.spawn_until(KILLED, name, task)
+        self.spawn_boxed(KILLED, name, Box::pin(task))
     }
 
     /// Like [`Tasks::spawn`], but the task is dropped at its next await point when shutdown begins.
@@ -87,7 +87,34 @@ impl Tasks {
     where
         F: Future<Output = ()> + Send + 'static,
     {
+        self.spawn_boxed(STOPPING, name, Box::pin(task))
+    }
+
+    /// Like [`Tasks::spawn`], but saves an allocation at the cost of compile time. For sessions and
+    /// for tasks that are spawned per message.
+    pub fn spawn_unboxed<F>(&self, name: &'static str, task: F) -> JoinHandle<()>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.spawn_until(KILLED, name, task)
+    }
+
+    /// Combines [`Tasks::spawn_unboxed`] and [`Tasks::spawn_until_stop`].
+    pub fn spawn_unboxed_until_stop<F>(&self, name: &'static str, task: F) -> JoinHandle<()>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
         self.spawn_until(STOPPING, name, task)
+    }
+
+    /// Not generic, so that all boxed tasks share one copy of tokio's task machinery.
+    fn spawn_boxed(
+        &self,
+        until: u8,
+        name: &'static str,
+        task: BoxFuture<'static, ()>,
+    ) -> JoinHandle<()> {
+        self.spawn_until(until, name, task)
     }
 
     fn spawn_until<F>(&self, until: u8, name: &'static str, task: F) -> JoinHandle<()>

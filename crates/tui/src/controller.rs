@@ -12,6 +12,7 @@ mod rooms;
 mod search;
 
 use std::collections::BTreeSet;
+use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use cli_io::text::sanitize;
@@ -27,6 +28,7 @@ use self::files::Transfer;
 use self::outcomes::Outcome;
 use super::input::{HELP, Input};
 use super::model::{Model, with_files};
+use super::profile::Notice;
 
 /// Number of messages per page of history.
 const PAGE: u16 = 50;
@@ -108,7 +110,22 @@ impl Controller {
         &mut self,
         what: impl FnOnce(Http) -> F,
     ) {
-        self.tasks.spawn(what(self.http.clone()));
+        let request = what(self.http.clone());
+        self.spawn_boxed(Box::pin(request));
+    }
+
+    /// Not generic, so that all requests share one copy of tokio's task machinery.
+    fn spawn_boxed(&mut self, task: Pin<Box<dyn Future<Output = Outcome> + Send>>) {
+        self.tasks.spawn(task);
+    }
+
+    /// Starts a request whose result is shown as a notice.
+    fn spawn_notice<F: Future<Output = Notice> + Send + 'static>(
+        &mut self,
+        what: impl FnOnce(Http) -> F,
+    ) {
+        let notice = what(self.http.clone());
+        self.spawn_boxed(Box::pin(async move { Outcome::Notice(notice.await) }));
     }
 
     fn open<F>(&mut self, what: impl FnOnce(Http) -> F)
@@ -117,7 +134,7 @@ impl Controller {
     {
         self.opening += 1;
         let asked = what(self.http.clone());
-        self.tasks.spawn(async move { Outcome::Opened(asked.await) });
+        self.spawn_boxed(Box::pin(async move { Outcome::Opened(asked.await) }));
     }
 
     /// Returns whether a room is being opened.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use limits::{KeyedSemaphore, Permit};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::admission::rates::{DirectLimiter, per_second};
@@ -111,15 +111,11 @@ impl AddressLimiter {
     /// Releases the permits of closed unauthenticated connections whose minute has ended.
     pub(crate) fn evict_expired(&self) {
         let now = Instant::now();
-        let mut disconnected = self.disconnected();
+        let mut disconnected = self.disconnected.lock();
         disconnected.retain(|(until, _)| *until > now);
         if disconnected.is_empty() {
             *disconnected = Vec::new();
         }
-    }
-
-    fn disconnected(&self) -> MutexGuard<'_, Vec<(Instant, Permit<IpAddr>)>> {
-        self.disconnected.lock()
     }
 }
 
@@ -133,7 +129,7 @@ impl Unauthenticated {
 impl Drop for Unauthenticated {
     fn drop(&mut self) {
         let Some(permit) = self.permit.take() else { return };
-        let mut disconnected = self.addresses.disconnected();
+        let mut disconnected = self.addresses.disconnected.lock();
         if self.until > Instant::now() && disconnected.len() < DISCONNECTED_MAX {
             disconnected.push((self.until, permit));
         }

@@ -9,7 +9,7 @@ use std::task::Context;
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -96,7 +96,7 @@ impl Connections {
     }
 
     fn try_take(self: &Arc<Self>) -> Option<Arc<Connection>> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.slots.len() >= self.max {
             let (why, _, number) = state.eviction_order.pop_first()?;
             if let Some(slot) = state.slots.remove(&number) {
@@ -124,10 +124,6 @@ impl Connections {
             pipelined: AtomicU32::new(0),
             reader: AtomicWaker::new(),
         }))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 
@@ -176,8 +172,8 @@ impl Connection {
     /// Records that a request on this connection presented a valid token.
     pub(crate) fn mark_authenticated(&self) {
         if !self.authenticated.swap(true, Ordering::Relaxed) {
-            self.connections.lock().set(self.number, None);
-            if let Some(unauthenticated) = self.unauthenticated().take() {
+            self.connections.state.lock().set(self.number, None);
+            if let Some(unauthenticated) = self.unauthenticated.lock().take() {
                 unauthenticated.mark_authenticated();
             }
         }
@@ -185,11 +181,7 @@ impl Connection {
 
     /// Attaches the per-address permit, which is released on authentication.
     pub(crate) fn set_unauthenticated(&self, unauthenticated: Option<Unauthenticated>) {
-        *self.unauthenticated() = unauthenticated;
-    }
-
-    fn unauthenticated(&self) -> MutexGuard<'_, Option<Unauthenticated>> {
-        self.unauthenticated.lock()
+        *self.unauthenticated.lock() = unauthenticated;
     }
 
     /// Records whether the last response was a 429.
@@ -229,7 +221,7 @@ impl Connection {
         self.pipelined.fetch_add(1, Ordering::Relaxed);
         let first = self.open.fetch_add(1, Ordering::Relaxed) == 0;
         if first && self.is_authenticated() {
-            self.connections.lock().set(self.number, None);
+            self.connections.state.lock().set(self.number, None);
         }
         OpenRequest(self.clone())
     }
@@ -266,7 +258,7 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        let mut state = self.connections.lock();
+        let mut state = self.connections.state.lock();
         state.set(self.number, None);
         state.slots.remove(&self.number);
         metrics::gauge!("hearth_edge_http_connections").set(count(state.slots.len()));
@@ -283,7 +275,7 @@ impl Drop for OpenRequest {
         }
         connection.reader.wake();
         if connection.is_authenticated() {
-            connection.connections.lock().set(connection.number, Some(Evictable::Idle));
+            connection.connections.state.lock().set(connection.number, Some(Evictable::Idle));
             connection.connections.freed.notify_one();
         }
     }
@@ -320,7 +312,7 @@ mod tests {
             "unauthenticated connections evict each other"
         );
         drop(sixth);
-        assert_eq!(all.lock().slots.len(), 2);
+        assert_eq!(all.state.lock().slots.len(), 2);
     }
 
     #[tokio::test]
@@ -353,6 +345,6 @@ mod tests {
         waiting.await.unwrap();
         assert!(is_evicted(&busy));
         drop(busy);
-        assert!(all.lock().slots.is_empty() && all.lock().eviction_order.is_empty());
+        assert!(all.state.lock().slots.is_empty() && all.state.lock().eviction_order.is_empty());
     }
 }

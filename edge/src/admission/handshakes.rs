@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The scheduling delay above which the limit shrinks.
@@ -59,16 +59,12 @@ impl HandshakeLimiter {
         })))
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
-    }
-
     /// Starts a handshake.
     ///
     /// # Errors
     /// Returns how long the client should wait before it retries.
     pub(crate) fn try_acquire(self: &Arc<Self>, now: Instant) -> Result<HandshakePermit, Duration> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         if state.is_open && (state.in_progress as f64) < state.limit {
             state.in_progress += 1;
             return Ok(HandshakePermit(self.clone()));
@@ -82,7 +78,7 @@ impl HandshakeLimiter {
     /// Adapts the limit to the sustained scheduling `delay`. `is_open` is false to reject all
     /// handshakes. Called several times a second.
     pub(crate) fn sample(&self, delay: Duration, is_open: bool, now: Instant) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let elapsed = now.saturating_duration_since(state.sampled_at).as_secs_f64();
         let completed = f64::from(std::mem::take(&mut state.completed));
         state.sampled_at = now;
@@ -99,7 +95,7 @@ impl HandshakeLimiter {
 
 impl Drop for HandshakePermit {
     fn drop(&mut self) {
-        let mut state = self.0.lock();
+        let mut state = self.0.0.lock();
         state.in_progress -= 1;
         state.completed += 1;
     }

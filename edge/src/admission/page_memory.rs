@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use limits::ExpiringMap;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -105,7 +105,7 @@ impl PageBudget {
     pub(crate) fn evict_expired(&self) -> usize {
         let now = Instant::now();
         self.users.evict(|user_budget| {
-            Arc::strong_count(user_budget) == 1 && user_budget.schedule().sustained <= now
+            Arc::strong_count(user_budget) == 1 && user_budget.schedule.lock().sustained <= now
         });
         let free = self.total.available_permits();
         (self.total_units as usize).saturating_sub(free) * UNIT_BYTES
@@ -127,7 +127,7 @@ impl UserBudget {
 
     /// Returns when the user may request the next page, or `None` if that is now.
     fn blocked_until(&self) -> Option<Instant> {
-        let schedule = self.schedule();
+        let schedule = self.schedule.lock();
         // Small pages are not spaced, because timers are too coarse for that.
         let until = schedule.sustained.checked_sub(BURST).max(schedule.peak.checked_sub(OVERLAP));
         until.filter(|at| *at > Instant::now())
@@ -136,13 +136,9 @@ impl UserBudget {
     fn charge(&self, bytes: usize, bytes_per_second: u32) {
         let seconds = bytes as f64 / f64::from(bytes_per_second.max(1));
         let (cost, now) = (Duration::from_secs_f64(seconds), Instant::now());
-        let mut schedule = self.schedule();
+        let mut schedule = self.schedule.lock();
         schedule.sustained = schedule.sustained.max(now) + cost;
         schedule.peak = schedule.peak.max(now) + cost / PEAK;
-    }
-
-    fn schedule(&self) -> MutexGuard<'_, Schedule> {
-        self.schedule.lock()
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use auth::discovery::{DAY, FETCH_TIMEOUT, KEY_WAIT_MAX, Metadata, Schedule, origin};
 use auth::{AuthError, Claims, Jwks, Verifier};
 use futures_util::future::BoxFuture;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tasks::Tasks;
 use tasks::clock::unix_ms;
 use tokio::sync::watch;
@@ -88,20 +88,20 @@ impl Issuers {
             return checked;
         };
         let issuer = auth::verifier::claimed_issuer(token).ok_or(error)?;
-        let provider = lock(&self.discovered).get(&issuer).cloned().ok_or(error)?;
+        let provider = self.discovered.lock().get(&issuer).cloned().ok_or(error)?;
         timeout(KEY_WAIT_MAX, provider.demand()).await.map_err(|_| AuthError::KeysUnavailable)?;
         check(&self.verifier(), token, unix_ms())
     }
 
     /// Returns the origin of an issuer's token endpoint, if it has been discovered.
     pub(crate) fn token_origin(&self, issuer: &str) -> Option<String> {
-        let provider = lock(&self.discovered).get(issuer)?.clone();
-        origin(lock(&provider.metadata).as_ref()?.0.token_endpoint.as_ref()?)
+        let provider = self.discovered.lock().get(issuer)?.clone();
+        origin(provider.metadata.lock().as_ref()?.0.token_endpoint.as_ref()?)
     }
 
     fn discover(&self) {
         let Some(fetch) = self.fetch else { return };
-        let mut discovered = lock(&self.discovered);
+        let mut discovered = self.discovered.lock();
         let mut previous = std::mem::take(&mut *discovered);
         for issuer in self.verifier().discovered() {
             let provider = previous.remove(&issuer).unwrap_or_else(|| self.spawn(&issuer, fetch));
@@ -132,7 +132,7 @@ impl Issuers {
 impl Provider {
     /// Waits for the fetch in progress, or starts one if the schedule allows it.
     async fn demand(&self) {
-        if !*self.is_fetching.borrow() && lock(&self.schedule).demand(self.started.elapsed()) {
+        if !*self.is_fetching.borrow() && self.schedule.lock().demand(self.started.elapsed()) {
             self.is_fetching.send_replace(true);
         }
         _ = self.is_fetching.subscribe().wait_for(|is_fetching| !is_fetching).await;
@@ -156,7 +156,7 @@ impl Provider {
         // Most fetches return the same keys, in which case sessions need not be rechecked.
         let set =
             |keys| verifier.send_if_modified(|it| Arc::make_mut(it).set_fetched(issuer, keys));
-        let (mut schedule, now) = (lock(&self.schedule), self.started.elapsed());
+        let (mut schedule, now) = (self.schedule.lock(), self.started.elapsed());
         match fetched {
             // Withdraw the old keys. Clients get a retryable error.
             Ok((keys, _)) if keys.is_empty() => {
@@ -184,14 +184,14 @@ impl Provider {
 
     async fn fetch_keys(&self) -> Result<(Jwks, String), FetchError> {
         let issuer = &self.issuer;
-        let known = lock(&self.metadata).clone().filter(|(_, read)| read.elapsed() < DAY);
+        let known = self.metadata.lock().clone().filter(|(_, read)| read.elapsed() < DAY);
         // Repeat discovery after a failure, because the key URL may have changed.
-        let metadata = match known.filter(|_| !lock(&self.schedule).has_failed()) {
+        let metadata = match known.filter(|_| !self.schedule.lock().has_failed()) {
             Some((metadata, _)) => metadata,
             None => {
                 let document = self.get(Metadata::url(issuer)?).await?;
                 let metadata = Metadata::parse(issuer, &document.body)?;
-                *lock(&self.metadata) = Some((metadata.clone(), Instant::now()));
+                *self.metadata.lock() = Some((metadata.clone(), Instant::now()));
                 metadata
             }
         };
@@ -206,8 +206,4 @@ impl Provider {
     async fn get(&self, url: String) -> Result<Document, FetchError> {
         timeout(FETCH_TIMEOUT, (self.fetch)(url)).await?
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use wire::command::{Answer, Refusal};
 use wire::{ConversationId, Epoch};
@@ -42,14 +42,10 @@ pub(super) struct Page {
 }
 
 impl Flights {
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock()
-    }
-
     /// Joins the flight for `key`. If it starts a new flight, it also returns the sender, and the
     /// caller must fetch the page.
     pub(super) fn join(&self, key: &Key) -> (Flight, Option<watch::Sender<Option<Arc<Page>>>>) {
-        let mut flights = self.lock();
+        let mut flights = self.0.lock();
         // The sender is dropped if the fetching task panicked.
         let flight = flights.by_key.get(key).filter(|flight| flight.page.has_changed().is_ok());
         if let Some(flight) = flight {
@@ -64,7 +60,7 @@ impl Flights {
 
     /// Removes a flight, so that the next request for the page starts a new fetch.
     pub(super) fn leave(&self, key: &Key, number: u64) {
-        let mut flights = self.lock();
+        let mut flights = self.0.lock();
         if flights.by_key.get(key).is_some_and(|flight| flight.number == number) {
             flights.by_key.remove(key);
         }

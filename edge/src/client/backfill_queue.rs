@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll, Waker};
 
 use conversation::delivery::ChangePosition;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use wire::ConversationId;
 use wire::client::request::SyncAfter;
 
@@ -42,14 +42,10 @@ struct Queue {
 }
 
 impl BackfillQueue {
-    fn lock(&self) -> MutexGuard<'_, Option<Box<Queue>>> {
-        self.0.lock()
-    }
-
     /// Adds a request. Returns true if no task is running, in which case the caller must start one.
     #[must_use]
     pub(crate) fn push(&self, request: BackfillRequest) -> bool {
-        let mut slot = self.lock();
+        let mut slot = self.0.lock();
         let is_new = slot.is_none();
         let queue = slot.get_or_insert_default();
         queue.waiting.push_back(request);
@@ -63,14 +59,14 @@ impl BackfillQueue {
 
     /// Notifies the task, if there is one, that the session has ended.
     pub(crate) fn end(&self) {
-        let is_running = self.lock().is_some();
+        let is_running = self.0.lock().is_some();
         if is_running {
             let _ = self.push(BackfillRequest::End);
         }
     }
 
     pub(crate) fn poll_next(&self, cx: &Context<'_>) -> Poll<BackfillRequest> {
-        let mut slot = self.lock();
+        let mut slot = self.0.lock();
         let queue = slot.get_or_insert_default();
         match queue.waiting.pop_front() {
             Some(request) => Poll::Ready(request),
@@ -83,7 +79,7 @@ impl BackfillQueue {
 
     /// Returns true and frees the queue if it is empty. The next request then starts a new task.
     pub(crate) fn is_finished(&self) -> bool {
-        let mut slot = self.lock();
+        let mut slot = self.0.lock();
         let finished = slot.as_ref().is_none_or(|queue| queue.waiting.is_empty());
         if finished {
             *slot = None;

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use wire::ConversationId;
 use wire::command::{Answer, Refusal, UserCommand};
 
@@ -23,7 +23,7 @@ impl SendQueues {
         queued: QueuedCommand,
         drain: impl FnOnce(),
     ) -> Option<QueuedCommand> {
-        let mut queues = self.queues();
+        let mut queues = self.0.lock();
         if let Some(queue) = queues.get_mut(&conversation) {
             queue.push_back(queued);
             return None;
@@ -40,15 +40,11 @@ impl SendQueues {
     /// Takes the next command. Returning `None` removes the queue, so submit each command before
     /// the next call.
     pub(crate) fn pop(&self, conversation: &ConversationId) -> Option<QueuedCommand> {
-        let mut queues = self.queues();
+        let mut queues = self.0.lock();
         let next = queues.get_mut(conversation)?.pop_front();
         if next.is_none() {
             queues.remove(conversation);
         }
         next
-    }
-
-    fn queues(&self) -> MutexGuard<'_, BTreeMap<ConversationId, VecDeque<QueuedCommand>>> {
-        self.0.lock()
     }
 }

@@ -317,38 +317,26 @@ fn role_in(list: &[(UserId, Role)], user: &UserId) -> Option<Role> {
 }
 
 fn joined(names: &Names, change: &Change, view: &View, role: Role) -> JoinedPayload {
-    let GroupPayload {
-        conversation_id,
-        kind,
-        name,
-        zone,
-        home_region,
-        acting_region,
-        durability,
-        head_seq,
-        settings,
-        ..
-    } = group(names, view);
+    let group = group(names, view);
     let joined_seq = match &change.event {
         Event::MembersChanged(changed) => changed.head_seq + 1,
         _ => 1,
     };
-    let (epoch, ver, member_count) = (change.epoch.0, change.ver, members_after(change, view));
     JoinedPayload {
-        conversation_id,
-        kind,
-        name,
-        zone,
-        home_region,
-        acting_region,
-        durability,
-        epoch,
-        ver,
-        head_seq,
-        member_count,
+        conversation_id: group.conversation_id,
+        kind: group.kind,
+        name: group.name,
+        zone: group.zone,
+        home_region: group.home_region,
+        acting_region: group.acting_region,
+        durability: group.durability,
+        epoch: change.epoch.0,
+        ver: change.ver,
+        head_seq: group.head_seq,
+        member_count: members_after(change, view),
         role,
         joined_seq,
-        settings,
+        settings: group.settings,
     }
 }
 

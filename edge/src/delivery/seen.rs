@@ -21,10 +21,10 @@ impl Interest {
     /// `None` if the user may not be a member, or may have seen more than the feed has delivered.
     pub(crate) fn seen_by(&self, conversation: &ConversationId, user: &Actor) -> Option<AsOf> {
         let entry = self.conversations.get(conversation)?;
-        let is_theirs = |Recipient { session, .. }: &Recipient| {
+        let is_users_session = |Recipient { session, .. }: &Recipient| {
             (&session.actor.tenant, &session.actor.user) == (&user.tenant, &user.user)
         };
-        let (ChangePosition { ver, seq }, epoch) = entry.watched.seen_by(is_theirs)?;
+        let (ChangePosition { ver, seq }, epoch) = entry.watched.seen_by(is_users_session)?;
         (entry.shown_ver <= ver).then_some(AsOf { ver, seq, epoch })
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tasks::Tasks;
 use tokio::time::Instant;
 
@@ -81,7 +81,7 @@ struct StreamExecutor(Tasks);
 
 impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for StreamExecutor {
     fn execute(&self, stream: F) {
-        self.0.spawn_until_stop("stream", stream);
+        self.0.spawn_unboxed_until_stop("stream", stream);
     }
 }
 
@@ -137,11 +137,7 @@ struct Responses {
 impl Unsent {
     /// Returns the time of the last progress of the most stalled response.
     fn since(&self) -> Option<Instant> {
-        self.lock().pending.values().map(|(_, progressed_at)| *progressed_at).min()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Responses> {
-        self.0.lock()
+        self.0.lock().pending.values().map(|(_, progressed_at)| *progressed_at).min()
     }
 }
 
@@ -154,7 +150,7 @@ pub(super) struct ResponseInFlight {
 
 impl ResponseInFlight {
     pub(super) fn new(unsent: Arc<Unsent>, open: OpenRequest) -> Arc<Self> {
-        let mut responses = unsent.lock();
+        let mut responses = unsent.0.lock();
         responses.next_id += 1;
         let number = responses.next_id;
         drop(responses);
@@ -164,7 +160,7 @@ impl ResponseInFlight {
     /// Splits the next chunk off `rest` and tracks it.
     pub(super) fn chunk(self: &Arc<Self>, rest: &mut Bytes) -> Bytes {
         let bytes = rest.split_to(rest.len().min(CHUNK_BYTES));
-        let mut responses = self.unsent.lock();
+        let mut responses = self.unsent.0.lock();
         responses.pending.entry(self.number).or_insert_with(|| (0, Instant::now())).0 += 1;
         drop(responses);
         Bytes::from_owner(Chunk { bytes, sending: self.clone() })
@@ -184,7 +180,7 @@ impl AsRef<[u8]> for Chunk {
 
 impl Drop for Chunk {
     fn drop(&mut self) {
-        let mut responses = self.sending.unsent.lock();
+        let mut responses = self.sending.unsent.0.lock();
         let Some((chunks, progressed_at)) = responses.pending.get_mut(&self.sending.number) else {
             return;
         };

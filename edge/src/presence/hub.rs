@@ -11,7 +11,7 @@ use std::time::Duration;
 use conversation::presence::hub::{PresenceBatch, StreamId};
 use conversation::presence::{Hub, Presence, Privacy, Subscription};
 use mesh::{Channel, Mesh, Receiver, Sender};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tasks::Tasks;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -59,7 +59,7 @@ impl HubService {
         let state = Mutex::new(State { work, ..State::default() });
         let service = Arc::new(Self { node, world, mesh: mesh.clone(), state });
         for region in others {
-            let work = service.lock().work[&region].clone();
+            let work = service.state.lock().work[&region].clone();
             let client = Arc::new(RemoteRegion { region, service: service.clone() });
             tasks.spawn_until_stop("presence", link::run(mesh.clone(), region, client, work));
         }
@@ -67,13 +67,9 @@ impl HubService {
         service
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     /// Modifies the state and wakes the affected streams.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let changed = change(&mut state);
         for stream in state.hub.take_touched() {
             if let Some(writer) = state.streams.get(&stream) {
@@ -117,7 +113,7 @@ impl HubService {
         }
         let (writer, replaced) = (Arc::new(Notify::new()), CancellationToken::new());
         let stream = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             // Each node has one stream, so a new one replaces the previous one.
             if let Some(before) = state.latest.insert(peer.clone(), replaced.clone()) {
                 before.cancel();
@@ -158,7 +154,7 @@ impl HubService {
         interval: Duration,
     ) {
         loop {
-            let updates = self.lock().hub.updates(stream, PRESENCE_USERS_PER_FRAME);
+            let updates = self.state.lock().hub.updates(stream, PRESENCE_USERS_PER_FRAME);
             if updates == PresenceBatch::default() {
                 writer.notified().await;
                 continue;
@@ -290,14 +286,19 @@ impl link::HubClient for RemoteRegion {
     }
 
     fn begin_stream(&self) {
-        if let Some(subscription) = self.service.lock().subscriptions.get_mut(&self.region) {
+        if let Some(subscription) = self.service.state.lock().subscriptions.get_mut(&self.region) {
             subscription.begin_stream();
         }
     }
 
     fn frames(&self) -> Result<Vec<ToPresenceHub>, Option<Duration>> {
-        let frame =
-            self.service.lock().subscriptions.get_mut(&self.region).and_then(Subscription::frame);
+        let frame = self
+            .service
+            .state
+            .lock()
+            .subscriptions
+            .get_mut(&self.region)
+            .and_then(Subscription::frame);
         frame.map(|frame| vec![frame]).ok_or(None)
     }
 

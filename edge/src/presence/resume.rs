@@ -50,14 +50,14 @@ impl Presences {
     /// still open.
     pub(crate) fn hand_over(&self, ticket: &ResumeTicket) -> DevicePresence {
         let user = (ticket.tenant.clone(), ticket.user.clone());
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let ended = state.ended.take(&user, ticket.number);
         ended.or_else(|| state.device(&user, ticket.session)).unwrap_or_default()
     }
 
     /// Hides a resuming session from watchers until [`Presences::end_resume`].
     pub(crate) fn begin_resume(&self, session: &Session) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.resuming.insert(session.number, Resuming::default());
         state.devices.hold(&user_key(&session.actor), session.number, self.now_ms());
     }
@@ -65,7 +65,7 @@ impl Presences {
     /// Applies the previous session's device state.
     pub(crate) fn end_resume(&self, session: &Arc<Session>, mut device: DevicePresence) {
         let now_ms = self.now_ms();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let user = user_key(&session.actor);
         let Some(resuming) = state.resuming.remove(&session.number) else {
             // The session has already ended. Keep the state for the session that resumes it.

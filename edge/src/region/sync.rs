@@ -44,7 +44,7 @@ pub(crate) async fn run(region: Arc<Region>) {
 /// number of live edges.
 async fn heartbeat(region: &Region, zone: &Zone) -> usize {
     let Ok(beat) = zone.state.beat(&region.run).await else {
-        *zone.live_edges() = Arc::default();
+        *zone.live_edges.lock() = Arc::default();
         return 0;
     };
     for number in beat.end {
@@ -53,7 +53,7 @@ async fn heartbeat(region: &Region, zone: &Zone) -> usize {
         }
     }
     let live_edges = beat.living.len();
-    *zone.live_edges() = Arc::new(beat.living);
+    *zone.live_edges.lock() = Arc::new(beat.living);
     live_edges
 }
 
@@ -90,7 +90,7 @@ impl Region {
 
     /// Writes the pending session starts and ends to the cache.
     async fn publish_changes(&self) {
-        let Unpublished { opened, ended } = std::mem::take(&mut *self.unpublished());
+        let Unpublished { opened, ended } = std::mem::take(&mut *self.unpublished.lock());
         let (opened, ended) = (self.by_zone(opened), self.by_zone(ended));
         let synced = self.zones.iter().map(|(id, zone)| {
             let unpublished = (opened.get(id), ended.get(id));

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 
 use conversation::moving::supersedes;
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::RwLock;
 use topology::World;
 use wire::change::Home;
 use wire::{ConversationId, ShardId};
@@ -21,7 +21,7 @@ pub(crate) struct Homes {
 impl Homes {
     /// Returns the current shard of a conversation.
     pub(crate) fn shard_of(&self, conversation: &ConversationId) -> ShardId {
-        self.read().get(conversation).map_or(conversation.shard, |placement| placement.shard)
+        self.moved.read().get(conversation).map_or(conversation.shard, |placement| placement.shard)
     }
 
     /// Records a home if it is valid and newer than the known one. Returns whether it was recorded.
@@ -29,29 +29,23 @@ impl Homes {
         let (origin, to) = (conversation.shard, home.shard);
         let is_valid =
             (origin.zone, origin.durability) == (to.zone, to.durability) && world.has_shard(&to);
-        let known = self.read().get(&conversation).copied();
+        let known = self.moved.read().get(&conversation).copied();
         let known = known.unwrap_or(Home { generation: 0, shard: origin });
         let is_newer = is_valid && supersedes(home, Some(known));
         if is_newer {
-            self.write().insert(conversation, home);
+            self.moved.write().insert(conversation, home);
         }
         is_newer
     }
 
     /// Evicts the entries that are not wanted.
     pub(super) fn evict_expired(&self, is_wanted: impl Fn(&ConversationId, &ShardId) -> bool) {
-        self.write().retain(|conversation, placement| is_wanted(conversation, &placement.shard));
+        self.moved
+            .write()
+            .retain(|conversation, placement| is_wanted(conversation, &placement.shard));
     }
 
     pub(super) fn len(&self) -> usize {
-        self.read().len()
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, HashMap<ConversationId, Home>> {
-        self.moved.read()
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, HashMap<ConversationId, Home>> {
-        self.moved.write()
+        self.moved.read().len()
     }
 }

@@ -262,7 +262,7 @@ fn change(
     let reply = Box::new(move |result| pending.reply(result));
     let drain = || {
         let draining = drain_sends(sessions.clone(), session.clone(), conversation);
-        sessions.env.tasks.spawn_until_stop("attachments", draining);
+        sessions.env.tasks.spawn_unboxed_until_stop("attachments", draining);
     };
     if let Some((command, reply)) = session.send_queues.push(conversation, (command, reply), drain)
     {

@@ -50,7 +50,7 @@ pub(super) async fn resume(
         Ok(device) => {
             sessions.presences.end_resume(&session, device);
             metrics::counter!("hearth_edge_resumes_total", "outcome" => "resumed").increment(1);
-            if loses_interest() {
+            if injects_lost_interest() {
                 for conversation in after.keys() {
                     sessions.route.interest(conversation, |interest| interest.take(conversation));
                 }
@@ -72,7 +72,7 @@ pub(super) async fn resume(
 }
 
 /// A fault that the simulator injects to test its checker. Always false in other builds.
-fn loses_interest() -> bool {
+fn injects_lost_interest() -> bool {
     fail::fail_point!("interest-lost-on-resume", |_| true);
     false
 }

@@ -24,7 +24,7 @@ fn resume(ticket: &Value, conversation: ConversationId, after_ver: u64) -> Value
 
 /// Returns the code of the `error` response to a `resume`, and checks that the session is still
 /// open.
-async fn refused(client: &mut Client) -> Value {
+async fn rejection_code(client: &mut Client) -> Value {
     let error = client.next_of("error").await;
     assert_eq!(error["re"], "r");
     client.send(json!({"id": "p", "type": "ping"})).await;
@@ -36,24 +36,24 @@ async fn refused(client: &mut Client) -> Value {
 async fn resuming_at_another_edge_ends_the_old_session() {
     let harness = Harness::start().await;
     let other = harness.edge_elsewhere().await;
-    let tea = harness.group("ann", &["bob"]);
+    let conversation = harness.group("ann", &["bob"]);
     let (mut old, ticket) = open(&harness, &harness.edge, "bob").await;
     for n in 1..=3 {
-        harness.send_message("ann", tea, &format!("m{n}"), "hi");
+        harness.send_message("ann", conversation, &format!("m{n}"), "hi");
         assert_eq!(old.next_of("message.new").await["payload"]["seq"], n);
     }
-    harness.send_message("ann", tea, "m4", "while the phone is between two networks");
-    let (mut new, next) = open(&harness, &other.edge, "bob").await;
+    harness.send_message("ann", conversation, "m4", "while the phone is between two networks");
+    let (mut new, new_ticket) = open(&harness, &other.edge, "bob").await;
     // The client has message 3, which is change 4. More messages are sent before the edge receives
     // that position.
     for n in 5..=40 {
-        harness.send_message("ann", tea, &format!("m{n}"), "hi");
+        harness.send_message("ann", conversation, &format!("m{n}"), "hi");
     }
-    new.send(resume(&ticket, tea, 4)).await;
+    new.send(resume(&ticket, conversation, 4)).await;
     assert_eq!(old.closed().await, Some(4003));
-    harness.send_message("ann", tea, "m41", "live");
+    harness.send_message("ann", conversation, "m41", "live");
     let (mut seqs, done) = new.synced().await;
-    let head = &done["payload"]["heads"][tea.to_string()];
+    let head = &done["payload"]["heads"][conversation.to_string()];
     assert!(done["re"] == "r" && head.as_u64() >= Some(40), "{done}");
     while seqs.last() != Some(&41) {
         seqs.push(new.next_of("message.new").await["payload"]["seq"].as_u64().unwrap());
@@ -63,11 +63,11 @@ async fn resuming_at_another_edge_ends_the_old_session() {
     // Both edges reject the used ticket. The new ticket is valid.
     for edge in [&harness.edge, &other.edge] {
         let (mut again, _) = open(&harness, edge, "bob").await;
-        again.send(resume(&ticket, tea, 4)).await;
-        assert_eq!(refused(&mut again).await, "resume_invalid");
+        again.send(resume(&ticket, conversation, 4)).await;
+        assert_eq!(rejection_code(&mut again).await, "resume_invalid");
     }
     let (mut back, _) = open(&harness, &harness.edge, "bob").await;
-    back.send(resume(&next, tea, 42)).await;
+    back.send(resume(&new_ticket, conversation, 42)).await;
     assert_eq!(new.closed().await, Some(4003));
     assert_eq!(back.synced().await.0, Vec::<u64>::new());
 }
@@ -75,38 +75,38 @@ async fn resuming_at_another_edge_ends_the_old_session() {
 #[tokio::test]
 async fn a_ticket_from_a_crashed_edge_is_accepted_once_by_another_edge() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
+    let conversation = harness.group("ann", &["bob"]);
     let other = harness.edge_elsewhere().await;
     let (_old, ticket) = open(&harness, &other.edge, "bob").await;
-    harness.send_message("ann", tea, "m1", "hi");
+    harness.send_message("ann", conversation, "m1", "hi");
     other.crash();
     let (mut new, _) = open(&harness, &harness.edge, "bob").await;
-    new.send(resume(&ticket, tea, 1)).await;
+    new.send(resume(&ticket, conversation, 1)).await;
     assert_eq!(new.synced().await.0, [1]);
     let (mut again, _) = open(&harness, &harness.edge, "bob").await;
-    again.send(resume(&ticket, tea, 1)).await;
-    assert_eq!(refused(&mut again).await, "resume_invalid");
+    again.send(resume(&ticket, conversation, 1)).await;
+    assert_eq!(rejection_code(&mut again).await, "resume_invalid");
 }
 
 #[tokio::test]
 async fn an_invalid_or_foreign_ticket_leaves_the_session_usable_as_a_new_one() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
-    let (_ann, anns) = open(&harness, &harness.edge, "ann").await;
-    harness.send_message("ann", tea, "m1", "hi");
-    for ticket in [anns, json!("rsm_7kq2"), json!("")] {
+    let conversation = harness.group("ann", &["bob"]);
+    let (_ann, anns_ticket) = open(&harness, &harness.edge, "ann").await;
+    harness.send_message("ann", conversation, "m1", "hi");
+    for ticket in [anns_ticket, json!("rsm_7kq2"), json!("")] {
         let (mut bob, _) = open(&harness, &harness.edge, "bob").await;
-        bob.send(resume(&ticket, tea, 1)).await;
-        assert_eq!(refused(&mut bob).await, "resume_invalid");
-        bob.sync(tea, 0).await;
+        bob.send(resume(&ticket, conversation, 1)).await;
+        assert_eq!(rejection_code(&mut bob).await, "resume_invalid");
+        bob.sync(conversation, 0).await;
         assert_eq!(bob.synced().await.0, [1]);
     }
     let (mut late, ticket) = open(&harness, &harness.edge, "bob").await;
     late.send(json!({"type": "ping"})).await;
     late.next_of("pong").await;
-    late.send(resume(&ticket, tea, 1)).await;
+    late.send(resume(&ticket, conversation, 1)).await;
     assert_eq!(
-        refused(&mut late).await,
+        rejection_code(&mut late).await,
         "resume_invalid",
         "resume is only allowed as the first frame"
     );
@@ -116,10 +116,10 @@ async fn an_invalid_or_foreign_ticket_leaves_the_session_usable_as_a_new_one() {
 async fn a_session_can_be_extended_with_a_new_token_of_the_same_user() {
     let harness = Harness::with(Limits::default()).await;
     let edge = harness.edge.local_addr();
-    let short = || harness.token_of("demo", "ann", 3);
+    let short_lived_token = || harness.token_of("demo", "ann", 3);
     let ends_ms = now_ms() + 3_000;
-    let mut renewed = Client::open(edge, &short()).await.unwrap();
-    let mut left_alone = Client::open(edge, &short()).await.unwrap();
+    let mut renewed = Client::open(edge, &short_lived_token()).await.unwrap();
+    let mut not_renewed = Client::open(edge, &short_lived_token()).await.unwrap();
     let renew =
         |token: String| json!({"id": "t", "type": "token.renew", "payload": {"token": token}});
     for wrong in [harness.token("bob"), "a.b.c".to_owned()] {
@@ -129,7 +129,7 @@ async fn a_session_can_be_extended_with_a_new_token_of_the_same_user() {
     renewed.send(renew(harness.token("ann"))).await;
     let answer = renewed.next_of("token.renewed").await;
     assert!(answer["payload"]["expires_at_ms"].as_u64().unwrap() > ends_ms + 60_000);
-    assert_eq!(left_alone.closed().await, Some(4001));
+    assert_eq!(not_renewed.closed().await, Some(4001));
     // Session expiry is checked once per second.
     tokio::time::sleep(Duration::from_millis(2_000)).await;
     renewed.send(json!({"id": "p", "type": "ping"})).await;
@@ -140,46 +140,50 @@ async fn a_session_can_be_extended_with_a_new_token_of_the_same_user() {
 async fn presence_and_watches_survive_a_resume_with_or_without_the_old_session() {
     let harness = Harness::start().await;
     let other = harness.edge_elsewhere().await;
-    let tea = harness.group("ann", &["bob"]);
+    let conversation = harness.group("ann", &["bob"]);
     let (mut phone, mut ticket) = open(&harness, &harness.edge, "bob").await;
     let set = |state: &str| json!({"type": "presence.set", "payload": {"state": state}});
     let watch = |user: &str| json!({"type": "presence.watch", "payload": {"user_ids": [user]}});
     phone.send_together([set("invisible"), watch("ann")]).await;
     phone.next_of("presence").await;
     let (mut ann, _) = open(&harness, &harness.edge, "ann").await;
-    let sees = async |client: &mut Client, state: &str| {
+    let wait_for_presence = async |client: &mut Client, state: &str| {
         while client.next_of("presence").await["payload"]["state"] != state {}
     };
     for (edge, state, stays_open) in [(&other.edge, "dnd", true), (&harness.edge, "away", false)] {
         let _old = stays_open.then_some(phone);
         let used = ticket;
         (phone, ticket) = open(&harness, edge, "bob").await;
-        phone.send(resume(&used, tea, 1)).await;
+        phone.send(resume(&used, conversation, 1)).await;
         ann.send(set(state)).await;
-        sees(&mut phone, state).await;
+        wait_for_presence(&mut phone, state).await;
     }
     // If the phone had become visible again, its state would take precedence over this device's.
-    let (mut desk, _) = open(&harness, &harness.edge, "bob").await;
-    desk.send(set("away")).await;
+    let (mut desktop, _) = open(&harness, &harness.edge, "bob").await;
+    desktop.send(set("away")).await;
     ann.send(watch("bob")).await;
-    sees(&mut ann, "away").await;
+    wait_for_presence(&mut ann, "away").await;
 }
 
 #[tokio::test]
 async fn a_resume_delivers_a_removal_and_readd_that_happened_while_offline() {
     let harness = Harness::start().await;
-    let tea = harness.group("ann", &["bob"]);
+    let conversation = harness.group("ann", &["bob"]);
     let (_, ticket) = open(&harness, &harness.edge, "bob").await;
     let bob = || vec![wire::UserId::new("bob").unwrap()];
     for (add, remove) in [(vec![], bob()), (bob(), vec![])] {
-        harness.elsewhere("ann", tea, UserCommand::ChangeMembers { add, remove, roles: vec![] });
+        harness.elsewhere(
+            "ann",
+            conversation,
+            UserCommand::ChangeMembers { add, remove, roles: vec![] },
+        );
     }
-    harness.send_message("ann", tea, "m1", "welcome back");
+    harness.send_message("ann", conversation, "m1", "welcome back");
     let (mut back, _) = open(&harness, &harness.edge, "bob").await;
-    back.send(resume(&ticket, tea, 1)).await;
+    back.send(resume(&ticket, conversation, 1)).await;
     for kind in ["conversation.left", "conversation.joined", "message.new", "sync.done"] {
         assert_eq!(back.next().await.unwrap()["type"], kind);
     }
-    harness.send_message("ann", tea, "m2", "live");
+    harness.send_message("ann", conversation, "m2", "live");
     assert_eq!(back.next_of("message.new").await["payload"]["seq"], 2);
 }

@@ -18,7 +18,7 @@ pub(crate) struct Client {
     pub(crate) stream: WebSocketStream<net::Stream>,
     pub(crate) protocol: Option<String>,
     /// Frames that were skipped while waiting for another type.
-    passed: VecDeque<Value>,
+    skipped: VecDeque<Value>,
 }
 
 /// An HTTP response.
@@ -56,7 +56,7 @@ impl Client {
             Ok((stream, response)) => {
                 let protocol = response.headers().get("sec-websocket-protocol");
                 let protocol = protocol.map(|value| value.to_str().unwrap().to_owned());
-                Ok(Self { stream, protocol, passed: VecDeque::new() })
+                Ok(Self { stream, protocol, skipped: VecDeque::new() })
             }
             Err(Error::Http(response)) => Err(HttpResponse {
                 status: response.status().as_u16(),
@@ -98,7 +98,7 @@ impl Client {
 
     /// Returns the next frame, or the close code once the connection has closed.
     pub(crate) async fn next(&mut self) -> Result<Value, Option<u16>> {
-        if let Some(frame) = self.passed.pop_front() {
+        if let Some(frame) = self.skipped.pop_front() {
             return Ok(frame);
         }
         self.read().await
@@ -120,11 +120,13 @@ impl Client {
 
     /// Returns the raw text of the next frame of type `kind`, discarding other frames.
     pub(crate) async fn text_of(&mut self, kind: &str) -> String {
-        let marked = format!("\"type\":\"{kind}\"");
+        let type_field = format!("\"type\":\"{kind}\"");
         loop {
             let next = tokio::time::timeout(TIMEOUT, self.stream.next());
             match next.await.expect("a frame arrives in time") {
-                Some(Ok(Message::Text(text))) if text.contains(&marked) => return text.to_string(),
+                Some(Ok(Message::Text(text))) if text.contains(&type_field) => {
+                    return text.to_string();
+                }
                 Some(Ok(_)) => {}
                 ended => panic!("{ended:?} before {kind}"),
             }
@@ -133,14 +135,14 @@ impl Client {
 
     /// Returns the next frame of type `kind`, buffering other frames.
     pub(crate) async fn next_of(&mut self, kind: &str) -> Value {
-        if let Some(at) = self.passed.iter().position(|frame| frame["type"] == kind) {
-            return self.passed.remove(at).unwrap();
+        if let Some(index) = self.skipped.iter().position(|frame| frame["type"] == kind) {
+            return self.skipped.remove(index).unwrap();
         }
         loop {
             match self.read().await {
                 Ok(frame) if frame["type"] == kind => return frame,
-                Ok(frame) => self.passed.push_back(frame),
-                Err(code) => panic!("closed with {code:?} before {kind}; had {:?}", self.passed),
+                Ok(frame) => self.skipped.push_back(frame),
+                Err(code) => panic!("closed with {code:?} before {kind}; had {:?}", self.skipped),
             }
         }
     }

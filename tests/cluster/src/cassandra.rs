@@ -50,7 +50,7 @@ pub struct Node {
     /// The name of its datacenter.
     pub datacenter: String,
     /// `None` if the node belongs to an existing cluster.
-    ours: Option<ManagedNode>,
+    managed: Option<ManagedNode>,
 }
 
 #[derive(Debug)]
@@ -78,7 +78,7 @@ impl Cluster {
             return Some(Self::running(&hosts));
         }
         for program in ["java", "mvn"] {
-            if !runs(program) {
+            if !is_installed(program) {
                 crate::skip(&format!(
                     "`{program}` not found: install JDK 17 and Maven, or specify a running \
                      cluster with HEARTH_CQL=host,host,host"
@@ -108,7 +108,7 @@ impl Cluster {
             let datacenter = Cql::connect(address, access.as_ref())
                 .and_then(|mut cql| cql.text("SELECT data_center FROM system.local"))
                 .unwrap_or_else(|error| panic!("{host}: {error}"));
-            Node { address, datacenter, ours: None }
+            Node { address, datacenter, managed: None }
         });
         let nodes: Vec<Node> = nodes.collect();
         assert_eq!(nodes.len(), TOKENS.len(), "expected three hosts, one per datacenter");
@@ -117,7 +117,7 @@ impl Cluster {
 
     fn start(hosts: &Arc<Hosts>, reaper: &Arc<Reaper>) -> Self {
         let cache = cache();
-        let jars = crate::maven::jars(&recipe().join("pom.xml"), &cache);
+        let jars = crate::maven::jars(&template_dir().join("pom.xml"), &cache);
         let folder = cache.join(format!("run-{}-{}", std::process::id(), hosts.store(1)));
         reaper.folder(&folder);
         let addresses: Vec<IpAddr> = (1..=TOKENS.len()).map(|region| hosts.store(region)).collect();
@@ -136,7 +136,7 @@ impl Cluster {
                     ("ACCESS", &access.folder().display().to_string()),
                 ],
             );
-            let ours = ManagedNode {
+            let managed = ManagedNode {
                 hosts: Arc::clone(hosts),
                 reaper: Arc::clone(reaper),
                 region: n + 1,
@@ -147,19 +147,19 @@ impl Cluster {
             let node = Node {
                 address: SocketAddr::new(addresses[n], TLS_PORT),
                 datacenter,
-                ours: Some(ours),
+                managed: Some(managed),
             };
             node.start();
             node
         });
         let cluster = Self { nodes: nodes.collect(), access: Some(access) };
-        cluster.until("creating the test user", |node| cluster.admit(node));
+        cluster.retry_on_each_node("creating the test user", |node| cluster.create_test_user(node));
         cluster.wait();
         cluster
     }
 
     /// Creates the test user, using Cassandra's default superuser. Idempotent.
-    fn admit(&self, node: &Node) -> io::Result<()> {
+    fn create_test_user(&self, node: &Node) -> io::Result<()> {
         let access = self.access.as_ref().expect("a new cluster has credentials");
         let mut cql = Cql::log_in(node.address, Some(access), Some(("cassandra", "cassandra")))?;
         let (user, password) = (access.user(), access.text("password"));
@@ -194,17 +194,17 @@ impl Cluster {
         const ON_ALL: &str = "SELECT parent_id FROM system_distributed.parent_repair_history \
                               WHERE parent_id = 00000000-0000-1000-8000-000000000000";
         let access = self.access.as_ref();
-        self.until("reading from all datacenters", |node| {
+        self.retry_on_each_node("reading from all datacenters", |node| {
             Cql::connect(node.address, access)?.query(ON_ALL, Cql::ALL).map(drop)
         });
     }
 
-    fn until(&self, what: &str, ask: impl Fn(&Node) -> io::Result<()>) {
-        let begun = Instant::now();
+    fn retry_on_each_node(&self, what: &str, attempt: impl Fn(&Node) -> io::Result<()>) {
+        let started = Instant::now();
         for node in &self.nodes {
-            while let Err(error) = ask(node) {
+            while let Err(error) = attempt(node) {
                 assert!(
-                    node.is_alive() && begun.elapsed() < START_TIMEOUT,
+                    node.is_alive() && started.elapsed() < START_TIMEOUT,
                     "{what}: {} is not responding ({error}). End of its log:\n{}",
                     node.datacenter,
                     node.end_of_log()
@@ -225,20 +225,20 @@ impl Node {
     /// Returns whether this crate started the node, in which case it may be killed or paused.
     #[must_use]
     pub fn is_managed(&self) -> bool {
-        self.ours.is_some()
+        self.managed.is_some()
     }
 
     /// Returns the node's data directory, or `None` if it belongs to an existing cluster.
     #[must_use]
     pub fn folder(&self) -> Option<&Path> {
-        self.ours.as_ref().map(|ours| ours.home.as_path())
+        self.managed.as_ref().map(|managed| managed.home.as_path())
     }
 
     /// Returns the node's process id, or `None` if it is not running or belongs to an existing
     /// cluster.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
-        self.ours.as_ref().and_then(|ours| ours.process().as_ref().map(Child::id))
+        self.managed.as_ref().and_then(|managed| managed.process().as_ref().map(Child::id))
     }
 
     /// Sends SIGSTOP. The node keeps its sockets open but stops responding.
@@ -262,11 +262,11 @@ impl Node {
     /// # Panics
     /// Panics if the node is not running or belongs to an existing cluster.
     pub fn kill(&self) {
-        let ours = self.ours();
-        let mut process = ours.process().take().expect("the process is running");
+        let managed = self.managed();
+        let mut process = managed.process().take().expect("the process is running");
         process.kill().expect("failed to kill the process");
         process.wait().expect("failed to wait for the process");
-        ours.reaper.gone(process.id());
+        managed.reaper.gone(process.id());
     }
 
     /// Starts the node on its existing data. See [`Cluster::wait`].
@@ -274,21 +274,22 @@ impl Node {
     /// # Panics
     /// Panics if the node is already running or belongs to an existing cluster.
     pub fn start(&self) {
-        let ours = self.ours();
-        let process = ours.launch();
-        ours.reaper.process(process.id());
-        assert!(ours.process().replace(process).is_none(), "the node is already running");
+        let managed = self.managed();
+        let process = managed.launch();
+        managed.reaper.process(process.id());
+        assert!(managed.process().replace(process).is_none(), "the node is already running");
     }
 
     fn is_alive(&self) -> bool {
-        let Some(ours) = &self.ours else { return true };
-        ours.process()
+        let Some(managed) = &self.managed else { return true };
+        managed
+            .process()
             .as_mut()
             .is_some_and(|process| process.try_wait().is_ok_and(|ended| ended.is_none()))
     }
 
-    fn ours(&self) -> &ManagedNode {
-        self.ours.as_ref().expect("cannot send signals to the cluster in HEARTH_CQL")
+    fn managed(&self) -> &ManagedNode {
+        self.managed.as_ref().expect("cannot send signals to the cluster in HEARTH_CQL")
     }
 
     fn signal(&self, name: &str) {
@@ -298,12 +299,15 @@ impl Node {
     }
 
     fn end_of_log(&self) -> String {
-        let log = self.ours.as_ref().map(|ours| ours.home.join("stdout.log"));
+        let log = self.managed.as_ref().map(|managed| managed.home.join("stdout.log"));
         let log = log.and_then(|log| fs::read_to_string(log).ok()).unwrap_or_default();
         // A clean shutdown logs a flush of every table, which would hide the cause of the shutdown.
         let lines: Vec<&str> =
             log.lines().filter(|line| !line.to_lowercase().contains("flush")).collect();
-        let exit = self.ours.as_ref().and_then(|ours| ours.process().as_mut()?.try_wait().ok()?);
+        let exit = self
+            .managed
+            .as_ref()
+            .and_then(|managed| managed.process().as_mut()?.try_wait().ok()?);
         let exit = exit.map_or_else(String::new, |exit| exit.to_string());
         format!("{}\n{exit}", lines[lines.len().saturating_sub(30)..].join("\n"))
     }
@@ -357,7 +361,10 @@ impl ManagedNode {
             home.join("rackdc.properties").display()
         ));
         java.arg(format!("-Dcassandra.storagedir={}", home.display()));
-        java.arg(format!("-Dlogback.configurationFile={}", recipe().join("logback.xml").display()));
+        java.arg(format!(
+            "-Dlogback.configurationFile={}",
+            template_dir().join("logback.xml").display()
+        ));
         java.arg("-cp").arg(format!("{}/*", self.jars.display()));
         java.arg("org.apache.cassandra.service.CassandraDaemon");
         java.stdin(Stdio::null()).stdout(out).stderr(err).spawn().expect("failed to run java")
@@ -370,22 +377,22 @@ impl ManagedNode {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        let ours = || self.nodes.iter().filter_map(|node| node.ours.as_ref());
-        for ours in ours() {
-            if let Some(process) = ours.process().as_mut() {
+        let managed = || self.nodes.iter().filter_map(|node| node.managed.as_ref());
+        for managed in managed() {
+            if let Some(process) = managed.process().as_mut() {
                 _ = process.kill();
             }
         }
-        for ours in ours() {
-            if let Some(mut process) = ours.process().take() {
+        for managed in managed() {
+            if let Some(mut process) = managed.process().take() {
                 _ = process.wait();
-                ours.reaper.gone(process.id());
+                managed.reaper.gone(process.id());
             }
         }
     }
 }
 
-fn runs(program: &str) -> bool {
+fn is_installed(program: &str) -> bool {
     // `java` requires `-version` with a single dash. `mvn` accepts both forms.
     let run =
         Command::new(program).arg("-version").stdout(Stdio::null()).stderr(Stdio::null()).status();
@@ -393,7 +400,7 @@ fn runs(program: &str) -> bool {
 }
 
 /// Returns the directory with the configuration templates for the nodes.
-fn recipe() -> PathBuf {
+fn template_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("cassandra")
 }
 
@@ -406,12 +413,13 @@ fn cache() -> PathBuf {
 fn configure(home: &Path, datacenter: &str, values: &[(&str, &str)]) {
     _ = fs::remove_dir_all(home);
     fs::create_dir_all(home).expect("the target directory is writable");
-    let mut yaml = fs::read_to_string(recipe().join("cassandra.yaml"))
+    let mut yaml = fs::read_to_string(template_dir().join("cassandra.yaml"))
         .expect("the file exists in the repository");
     for (name, value) in values {
         yaml = yaml.replace(&format!("@{name}@"), value);
     }
     fs::write(home.join("cassandra.yaml"), yaml).expect("the target directory is writable");
-    let place = format!("dc={datacenter}\nrack=rack1\n");
-    fs::write(home.join("rackdc.properties"), place).expect("the target directory is writable");
+    let properties = format!("dc={datacenter}\nrack=rack1\n");
+    fs::write(home.join("rackdc.properties"), properties)
+        .expect("the target directory is writable");
 }

@@ -59,9 +59,9 @@ impl Names {
     fn new(raw_regions: &[Located<sections::Region>], zones: &[Located<sections::Zone>]) -> Self {
         // A missing or duplicate ID is reported elsewhere. Replace it with an unused one, so that
         // references to the region are not confused with references to another.
-        let (mut regions, mut taken) = (BTreeMap::new(), BTreeSet::new());
+        let (mut regions, mut used_ids) = (BTreeMap::new(), BTreeSet::new());
         for (substitute, raw) in (0..=u16::MAX).rev().zip(raw_regions) {
-            let id = raw.id.as_deref().copied().filter(|id| taken.insert(*id));
+            let id = raw.id.as_deref().copied().filter(|id| used_ids.insert(*id));
             if let Some(name) = &raw.name {
                 regions.entry(name.value.clone()).or_insert(RegionId(id.unwrap_or(substitute)));
             }
@@ -119,7 +119,7 @@ fn region(raw: sections::Region, names: &Names, errors: &Diagnostics) -> Region 
             let problem = format!("\"{name}\" is its own successor");
             errors.add(*line, problem, "remove it from the list");
         } else if names.regions.contains_key(successor)
-            && !names.neighbours.get(&name).is_some_and(|near| near.contains(successor))
+            && !names.neighbours.get(&name).is_some_and(|neighbours| neighbours.contains(successor))
         {
             let problem = format!("\"{name}\" shares no zone with its successor \"{successor}\"");
             errors.add(*line, problem, "remove it from the list, or put both in one zone");

@@ -34,7 +34,7 @@ struct Loss {
 
 impl Policy {
     /// Evaluates the policy. `known` contains the regions that are already failed over.
-    pub(super) async fn look(&mut self, failover: &Failover, known: &FailedOver) {
+    pub(super) async fn evaluate(&mut self, failover: &Failover, known: &FailedOver) {
         let world = failover.world.clone();
         for zone in world.zones.iter().filter(|zone| zone.regions.contains(&failover.node.region)) {
             let Some(max_rpo) = zone.max_rpo else { continue };
@@ -105,7 +105,7 @@ async fn decide(
     let missing =
         since_ms.map(|since_ms| Duration::from_millis(noticed_ms.saturating_sub(since_ms)));
     if missing.is_some_and(|missing| missing <= max_rpo) {
-        failover.decide(&shards, region, true).await?;
+        failover.record_decision(&shards, region, true).await?;
         metrics::counter!("hearth_failovers_by_policy_total").increment(1);
         tracing::warn!(
             region = region.0,

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use topology::World;
 use wire::{NodeId, RegionId};
 
@@ -43,7 +43,7 @@ impl Recorder {
     /// Records the changes since the last call as events, and takes a sample if a new second has
     /// begun.
     pub fn observe(&self, mut now: Observation, now_ms: u64) {
-        let records = &mut *self.lock();
+        let records = &mut *self.records.lock();
         for shard in &mut now.shards {
             let key = |it: &Shard| (it.shard, it.epoch, it.stage);
             let before = records.last.shards.iter().find(|before| key(before) == key(shard));
@@ -71,7 +71,7 @@ impl Recorder {
     pub fn report(&self, cursor: Cursor, presence: Option<Presence>) -> Report {
         let started_ms = self.started_ms;
         let cursor = if cursor.started_ms == started_ms { cursor } else { Cursor::default() };
-        let records = self.lock();
+        let records = self.records.lock();
         let (events, event) = records.events.after(cursor.event, PAGE);
         let (samples, sample) = records.samples.after(cursor.sample, PAGE);
         let now = Observation { presence, ..records.last.clone() };
@@ -79,11 +79,7 @@ impl Recorder {
     }
 
     pub(super) fn note(&self, event: Event) {
-        self.lock().events.push(event);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Records> {
-        self.records.lock()
+        self.records.lock().events.push(event);
     }
 }
 

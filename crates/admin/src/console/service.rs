@@ -77,26 +77,27 @@ impl Console {
             // Set the time first, so that a cancelled round also counts.
             *collected = Some(Instant::now());
             let nodes = self.options.deployment.nodes();
-            self.collector().nodes.retain(|node, _| nodes.contains(node));
+            self.collector.lock().nodes.retain(|node, _| nodes.contains(node));
             join_all(nodes.iter().map(|node| self.collect(node))).await;
             *collected = Some(Instant::now());
         }
-        self.collector()
+        self.collector.lock()
     }
 
     async fn collect(&self, node: &NodeId) {
         let deadline = Instant::now() + REPORT_TIMEOUT;
         for page in 0..PAGES_MAX {
-            let cursor = self.collector().nodes.get(node).map(|node_reports| node_reports.cursor);
+            let cursor =
+                self.collector.lock().nodes.get(node).map(|node_reports| node_reports.cursor);
             let asked = self.options.deployment.report(node, cursor.unwrap_or_default());
             let report = match timeout_at(deadline, asked).await.unwrap_or(Err(NoReport::Silent)) {
                 Ok(report) => report,
-                Err(why) if page == 0 => return self.collector().miss(node, why),
+                Err(why) if page == 0 => return self.collector.lock().miss(node, why),
                 // The node has responded to an earlier page. The next round reads the rest.
                 Err(_) => return,
             };
             let has_more = report.is_full();
-            self.collector().take(&self.options.world, node, report, unix_ms());
+            self.collector.lock().take(&self.options.world, node, report, unix_ms());
             if !has_more {
                 return;
             }
@@ -179,17 +180,13 @@ impl Console {
         record.steps.push(Step { at_ms: event.at_ms, text: step });
         match &self.options.recorder {
             Some(recorder) => recorder.note(event),
-            None => self.collector().note(self.options.name.clone(), event),
+            None => self.collector.lock().note(self.options.name.clone(), event),
         }
     }
 
     /// Locks the command records. Must not be called while the collector is locked.
     pub(super) fn records(&self) -> MutexGuard<'_, BTreeMap<u64, CommandRecord>> {
         self.records.lock()
-    }
-
-    fn collector(&self) -> MutexGuard<'_, Collector> {
-        self.collector.lock()
     }
 }
 

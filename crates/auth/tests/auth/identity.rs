@@ -44,9 +44,9 @@ fn the_development_key_is_valid_only_for_the_tenants_of_its_mesh() {
     let elsewhere = mesh.dev.issue(&tenant("elsewhere"), &user("ben"), None, 60, NOW_MS);
     assert_eq!(mesh.check(&elsewhere), Err(AuthError::Tenant));
     assert_eq!(AuthError::Tenant.code(), ErrorCode::Forbidden);
-    let stranger = hearth_auth::DevIssuer::from_seed([9; 32]);
+    let other_issuer = hearth_auth::DevIssuer::from_seed([9; 32]);
     assert_eq!(
-        mesh.check(&stranger.issue(&tenant("demo"), &user("ben"), None, 60, NOW_MS)),
+        mesh.check(&other_issuer.issue(&tenant("demo"), &user("ben"), None, 60, NOW_MS)),
         Err(AuthError::Key)
     );
 }
@@ -117,25 +117,28 @@ fn an_unknown_or_missing_kid_is_rejected() {
         mesh.check(&sign(&header(Algorithm::ES256, "x"), &claims(), &p256())),
         Err(AuthError::Key)
     );
-    let mut nameless = header(Algorithm::ES256, "");
-    nameless.kid = None;
+    let mut without_kid = header(Algorithm::ES256, "");
+    without_kid.kid = None;
     assert_eq!(
-        mesh.check(&sign(&nameless, &claims(), &p256())),
+        mesh.check(&sign(&without_kid, &claims(), &p256())),
         Err(AuthError::Key),
         "the issuer has two keys"
     );
-    nameless.alg = Algorithm::EdDSA;
+    without_kid.alg = Algorithm::EdDSA;
     let mut duo = claims_with("iss", json!(DUO));
     duo["tenant"] = json!("duo");
-    assert!(mesh.check(&sign(&nameless, &duo, &ed25519(7))).is_ok(), "the issuer has only one key");
+    assert!(
+        mesh.check(&sign(&without_kid, &duo, &ed25519(7))).is_ok(),
+        "the issuer has only one key"
+    );
 }
 
 #[test]
 fn a_key_supplied_in_the_token_header_is_ignored() {
     let mesh = mesh();
-    let brought = public_ed25519(9, "d");
+    let embedded_key = public_ed25519(9, "d");
     let mut header = header(Algorithm::EdDSA, "d");
-    header.jwk = Some(serde_json::from_value(brought).unwrap());
+    header.jwk = Some(serde_json::from_value(embedded_key).unwrap());
     header.jku = Some("https://evil.example/jwks".into());
     let mut duo = claims_with("iss", json!(DUO));
     duo["tenant"] = json!("duo");

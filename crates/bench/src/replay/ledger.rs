@@ -7,16 +7,14 @@ use std::time::Duration;
 
 use checker::{Checker, Observed};
 use client::Ack;
-use hdrhistogram::Histogram;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use wire::client::event::MessagePayload;
 use wire::{ConversationId, Epoch};
 
 use super::plan::{Plan, Send};
+use crate::samples::Samples;
 
-/// Largest latency that the histograms can distinguish, in microseconds.
-const HOUR_US: u64 = 3_600_000_000;
 /// Maximum number of error descriptions to keep.
 const ERRORS_MAX: usize = 20;
 
@@ -40,10 +38,11 @@ pub(super) struct Ledger {
     inner: Mutex<Inner>,
 }
 
+#[derive(Default)]
 struct Inner {
     checker: Checker,
-    ack_us: Histogram<u64>,
-    deliver_us: Histogram<u64>,
+    acks: Samples,
+    deliveries: Samples,
     troubles: Vec<String>,
 }
 
@@ -74,10 +73,6 @@ impl fmt::Display for Snapshot {
 impl Ledger {
     pub(super) fn new(plan: Arc<Plan>, watchers: usize, quiet_timeout: Duration) -> Self {
         let zeros = |n: usize| (0..n).map(|_| AtomicU64::new(0)).collect::<Vec<_>>();
-        let histogram = || {
-            Histogram::new_with_bounds(1, HOUR_US, 3)
-                .expect("three significant digits are a valid precision")
-        };
         Self {
             quiet_timeout,
             watchers,
@@ -90,18 +85,9 @@ impl Ledger {
             reconnects: AtomicU64::new(0),
             in_flight: AtomicI64::new(0),
             moved_us: AtomicU64::new(0),
-            inner: Mutex::new(Inner {
-                checker: Checker::new(),
-                ack_us: histogram(),
-                deliver_us: histogram(),
-                troubles: Vec::new(),
-            }),
+            inner: Mutex::default(),
             plan,
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock()
     }
 
     /// Starts the clock.
@@ -138,7 +124,7 @@ impl Ledger {
         if self.in_flight.fetch_add(1, Relaxed) == 0 {
             self.moved();
         }
-        self.lock().checker.sent(
+        self.inner.lock().checker.sent(
             lane,
             self.plan.conversation(send),
             &send.author,
@@ -155,9 +141,9 @@ impl Ledger {
         let Ack { seq, ver, epoch, ts_ms, duplicate, .. } = *ack;
         let ver = ver.unwrap_or(0);
         let ack = wire::command::Ack { seq, epoch: Epoch(epoch), ts_ms, duplicate, ver };
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.checker.acked(self.plan.conversation(send), &send.author, &send.id, &ack);
-        inner.ack_us.saturating_record(took);
+        inner.acks.record(Duration::from_micros(took));
         drop(inner);
         self.heads[send.file].fetch_max(seq, Relaxed);
         self.in_flight.fetch_sub(1, Relaxed);
@@ -174,7 +160,7 @@ impl Ledger {
 
     /// Records an error to report if the run fails.
     pub(super) fn trouble(&self, what: String) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.troubles.len() < ERRORS_MAX {
             inner.troubles.push(what);
         }
@@ -197,7 +183,7 @@ impl Ledger {
         if let Some(n) = self.plan.send_of(&message.message_id) {
             let sent = self.sent_us[n].load(Relaxed);
             let took = self.now_us().saturating_sub(sent);
-            self.lock().deliver_us.saturating_record(took);
+            self.inner.lock().deliveries.record(Duration::from_micros(took));
         }
         self.seen[watcher][file].fetch_max(message.seq, Relaxed);
         self.delivered.fetch_add(1, Relaxed);
@@ -218,7 +204,7 @@ impl Ledger {
             ));
             return;
         };
-        self.lock().checker.observed(observer, conversation, &observed);
+        self.inner.lock().checker.observed(observer, conversation, &observed);
     }
 
     fn file_of(&self, conversation: ConversationId) -> Option<usize> {
@@ -251,6 +237,7 @@ impl Ledger {
         }
         let Snapshot { planned, acked, .. } = self.now();
         let trouble = self
+            .inner
             .lock()
             .troubles
             .last()
@@ -276,7 +263,7 @@ impl Ledger {
     /// Returns the checker's findings, given that `observers` should have received every message of
     /// every conversation. Call this after all observations are recorded.
     pub(super) fn report(&self, observers: &[String]) -> checker::Report {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         for conversation in self.plan.files.iter().filter_map(|file| file.conversation) {
             for observer in observers {
                 inner.checker.complete(observer, conversation, 1);
@@ -288,15 +275,13 @@ impl Ledger {
     /// Returns (p50, p99) in milliseconds for the time from send to ack, and for the time from send
     /// to each watcher.
     pub(super) fn latencies_ms(&self) -> [(f64, f64); 2] {
-        let inner = self.lock();
-        [&inner.ack_us, &inner.deliver_us].map(|histogram| {
-            let ms = |quantile| histogram.value_at_quantile(quantile) as f64 / 1000.0;
-            (ms(0.5), ms(0.99))
-        })
+        let inner = self.inner.lock();
+        [&inner.acks, &inner.deliveries]
+            .map(|it| (it.p50().unwrap_or(0.0), it.p99().unwrap_or(0.0)))
     }
 
     pub(super) fn troubles(&self) -> Vec<String> {
-        self.lock().troubles.clone()
+        self.inner.lock().troubles.clone()
     }
 
     pub(super) fn reconnects(&self) -> u64 {

@@ -154,18 +154,11 @@ fn authors(sends: &[Send], files: usize) -> Vec<Author> {
 
 /// Returns the user ID `observer`, with a numeric suffix if an author already has that name.
 fn observer(files: &[PlannedFile]) -> anyhow::Result<UserId> {
-    let taken = |name: &UserId| files.iter().any(|file| file.authors.contains(name));
-    let first = UserId::new("observer")?;
-    if !taken(&first) {
-        return Ok(first);
-    }
-    for n in 2.. {
-        let name = UserId::new(format!("observer-{n}"))?;
-        if !taken(&name) {
-            return Ok(name);
-        }
-    }
-    unreachable!("the number of authors is finite")
+    let authors = || files.iter().flat_map(|file| &file.authors);
+    let numbered = (2..).map(|n| format!("observer-{n}"));
+    let mut names = std::iter::once("observer".to_owned()).chain(numbered);
+    let name = names.find(|name| authors().all(|author| author.as_str() != name.as_str()));
+    Ok(UserId::new(name.expect("the number of authors is finite"))?)
 }
 
 fn group_name(file: &str) -> String {

@@ -10,8 +10,8 @@ use ::http::{Method, Request, Response, StatusCode, Uri, header};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
-use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::{Connected, Connection};
+use hyper_util::client::legacy::{Client, ResponseFuture};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 
 use crate::Trust;
@@ -87,7 +87,12 @@ impl Transport {
 
     /// Sends a request and returns as soon as the response head arrives.
     pub(crate) async fn open(&self, request: Request<Bytes>) -> Result<Response<Incoming>, String> {
-        self.client.request(request.map(Full::new)).await.map_err(|error| innermost(&error))
+        self.start(request).await.map_err(|error| innermost(&error))
+    }
+
+    /// Not `async`, so that hyper's client is compiled once, here, and not in every calling crate.
+    fn start(&self, request: Request<Bytes>) -> ResponseFuture {
+        self.client.request(request.map(Full::new))
     }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use wire::ConversationId;
@@ -50,7 +50,7 @@ impl Cursors {
 
 impl Receipts {
     pub(crate) fn record(&self, conversation: ConversationId, kind: ReceiptKind, seq: u64) {
-        let mut all = self.lock();
+        let mut all = self.conversations.lock();
         let cursors = all.entry(conversation).or_default();
         // A read receipt implies delivery.
         cursors.delivered.recorded = cursors.delivered.recorded.max(seq);
@@ -64,7 +64,7 @@ impl Receipts {
 
     /// Marks recent receipts for resending, because the previous session may have lost them.
     pub(super) fn begin_session(&self, now: Instant) {
-        self.lock().retain(|_, cursors| {
+        self.conversations.lock().retain(|_, cursors| {
             let is_recent = cursors.sent_at.is_none_or(|at| at + RESEND_WINDOW > now);
             if is_recent {
                 cursors.delivered.sent = cursors.read.recorded;
@@ -77,7 +77,7 @@ impl Receipts {
     /// Returns the receipts that are due, and marks them as sent.
     pub(super) fn take(&self, now: Instant) -> Vec<Request> {
         let mut requests = Vec::new();
-        for (conversation, cursors) in self.lock().iter_mut() {
+        for (conversation, cursors) in self.conversations.lock().iter_mut() {
             if cursors.due_at(now).is_none_or(|at| at > now) {
                 continue;
             }
@@ -99,11 +99,7 @@ impl Receipts {
 
     /// Returns when the next receipt is due.
     pub(super) fn wakes_at(&self, now: Instant) -> Option<Instant> {
-        self.lock().values().filter_map(|cursors| cursors.due_at(now)).min()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ConversationId, Cursors>> {
-        self.conversations.lock()
+        self.conversations.lock().values().filter_map(|cursors| cursors.due_at(now)).min()
     }
 }
 

@@ -164,7 +164,7 @@ impl Service {
             live.liveness.sent(now);
         }
         let owed = self.outbox.has_in_flight() || live.syncs.are_open();
-        live.liveness.waits(owed, !self.outbox.is_empty(), now);
+        live.liveness.set_outstanding(owed, !self.outbox.is_empty(), now);
         Ok(())
     }
 

@@ -66,12 +66,12 @@ impl Edge {
     /// Responds to the next request with plain HTTP. Returns the request's head and body.
     pub async fn answer(&mut self, status: &str, body: &Value) -> String {
         let mut stream = self.stream().await;
-        let mut heard = Vec::new();
-        while !is_whole(&heard) {
+        let mut received = Vec::new();
+        while !is_complete_request(&received) {
             let mut chunk = [0; 4096];
             let n = stream.read(&mut chunk).await.unwrap();
             assert_ne!(n, 0, "the request is truncated");
-            heard.extend_from_slice(&chunk[..n]);
+            received.extend_from_slice(&chunk[..n]);
         }
         let body = body.to_string();
         let answer = format!(
@@ -80,12 +80,12 @@ impl Edge {
         );
         stream.write_all(answer.as_bytes()).await.unwrap();
         stream.shutdown().await.unwrap();
-        String::from_utf8(heard).unwrap()
+        String::from_utf8(received).unwrap()
     }
 }
 
-fn is_whole(heard: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(heard);
+fn is_complete_request(received: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(received);
     let Some((head, body)) = text.split_once("\r\n\r\n") else { return false };
     let length = head
         .lines()
@@ -105,8 +105,8 @@ impl Conn {
 
     pub async fn ack(&mut self, request: &Value, seq: u64) {
         let payload = json!({"message_id": "m", "seq": seq, "epoch": 1, "ts_ms": 0, "durability": "region", "duplicate": false});
-        let cmid = &request["client_msg_id"];
-        self.send_frame(json!({"type": "message.ack", "re": request["id"], "client_msg_id": cmid, "payload": payload})).await;
+        let client_msg_id = &request["client_msg_id"];
+        self.send_frame(json!({"type": "message.ack", "re": request["id"], "client_msg_id": client_msg_id, "payload": payload})).await;
     }
 
     pub async fn refuse(&mut self, request: &Value, code: &str) {
@@ -227,21 +227,21 @@ pub async fn seqs(events: &mut Events, n: usize) -> Vec<u64> {
 
 /// Starts an edge that responds to every `/v1/config` request after a delay, until it is aborted.
 pub async fn distant_edge(
-    pause: Duration,
-    named: Vec<String>,
+    delay: Duration,
+    edge_urls: Vec<String>,
 ) -> (String, tokio::task::AbortHandle) {
     let mut edge = Edge::start().await;
     let url = edge.url.clone();
-    let edges: Vec<_> = named.iter().map(|url| json!({"region": "r", "url": url})).collect();
+    let edges: Vec<_> = edge_urls.iter().map(|url| json!({"region": "r", "url": url})).collect();
     let config = json!({"region": "r", "edges": edges, "dev_login": false});
     let serving = tokio::spawn(async move {
         let mut connections = tokio::task::JoinSet::new();
         loop {
             let (mut stream, _) = edge.listener.accept().await.unwrap();
-            let (config, mut heard) = (config.to_string(), [0; 4096]);
+            let (config, mut received) = (config.to_string(), [0; 4096]);
             connections.spawn(async move {
-                while stream.read(&mut heard).await.is_ok_and(|n| n > 0) {
-                    tokio::time::sleep(pause).await;
+                while stream.read(&mut received).await.is_ok_and(|n| n > 0) {
+                    tokio::time::sleep(delay).await;
                     let head =
                         format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", config.len());
                     stream.write_all((head + &config).as_bytes()).await.unwrap();

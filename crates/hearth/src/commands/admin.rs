@@ -4,26 +4,22 @@
 mod ca;
 mod keys;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Subcommand, ValueEnum};
 use cli_io::out;
 use server::node_process::{core_example, edge_example, worker_example};
 use server::schema_command;
 
 /// Set up a deployment: certificates, signing keys, database schema and configuration files
-#[derive(Args, Debug)]
+#[derive(Subcommand, Debug)]
 #[command(
     after_help = "Examples:\n  hearth admin ca init --dir ca\n  hearth admin config core > core.toml\n  hearth admin schema \
                         check --config core.toml"
 )]
-pub(crate) struct Options {
+pub(crate) enum Command {
     #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Subcommand, Debug)]
-enum Command {
-    Ca(ca::Options),
-    Keys(keys::Options),
+    Ca(ca::Command),
+    #[command(subcommand)]
+    Keys(keys::Command),
     Schema(schema_command::Options),
     /// Print an example configuration file that documents every key
     #[command(
@@ -36,7 +32,7 @@ enum Command {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Kind {
+pub(crate) enum Kind {
     /// core.toml
     Core,
     /// edge.toml
@@ -51,10 +47,10 @@ enum Kind {
 ///
 /// # Errors
 /// Returns the subcommand's error.
-pub(crate) fn run(options: Options) -> anyhow::Result<()> {
-    match options.command {
-        Command::Ca(options) => ca::run(&options),
-        Command::Keys(options) => keys::run(&options),
+pub(crate) fn run(command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::Ca(command) => ca::run(&command),
+        Command::Keys(command) => keys::run(&command),
         Command::Schema(options) => schema_command::run(options),
         Command::Config { kind } => Ok(out::line(example(kind).trim_end())?),
     }

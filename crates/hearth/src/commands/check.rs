@@ -3,21 +3,15 @@
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use cli_io::out;
 use topology::{Tenant, Transit, World};
 use wire::Durability;
 
 /// Validate world files, which define regions, zones and tenants
-#[derive(Args, Debug)]
-#[command(after_help = "Example:\n  hearth topology check world.toml")]
-pub(crate) struct Options {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(Subcommand, Debug)]
-enum Verb {
+#[command(after_help = "Example:\n  hearth topology check world.toml")]
+pub(crate) enum Command {
     /// Validate a world file. Prints its durability and residency guarantees, or all of its errors
     #[command(
         after_help = "Examples:\n  hearth topology check world.toml\n  hearth topology check three-regions"
@@ -35,12 +29,12 @@ enum Verb {
 ///
 /// # Errors
 /// Fails if the file cannot be read or is not a valid world.
-pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let Verb::Check { file, json } = &options.verb;
+pub(crate) fn run(command: &Command) -> anyhow::Result<()> {
+    let Command::Check { file, json } = command;
     let name = file.display().to_string();
     let text = read(file)?;
     match World::parse(&text) {
-        Ok(world) if *json => out::json(&facts(&world))?,
+        Ok(world) if *json => out::json(&json_summary(&world))?,
         Ok(world) => out::line(summary(&world).trim_end())?,
         Err(errors) => {
             for error in &errors.0 {
@@ -53,11 +47,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
                     out::note(format_args!("{name}: {error}"));
                 }
             }
-            let n = errors.0.len();
-            anyhow::bail!(
-                "{name} is not a valid world: {n} error{}",
-                if n == 1 { "" } else { "s" }
-            );
+            anyhow::bail!("{name} is not a valid world: {}", out::counted(errors.0.len(), "error"));
         }
     }
     Ok(())
@@ -98,11 +88,11 @@ fn names(world: &World, regions: &[wire::RegionId]) -> Vec<String> {
 }
 
 fn summary(world: &World) -> String {
-    let mut out = String::new();
+    let mut text = String::new();
     let mut print_line =
-        |line: String| writeln!(out, "{line}").expect("writing to a String cannot fail");
+        |line: String| writeln!(text, "{line}").expect("writing to a String cannot fail");
     print_line(format!("{}: a valid world", world.name));
-    print_line(format!("  {} regions", world.regions.len()));
+    print_line(format!("  {}", out::counted(world.regions.len(), "region")));
     for region in &world.regions {
         let successors = names(world, &region.successors).join(", ");
         let after = if successors.is_empty() {
@@ -111,24 +101,26 @@ fn summary(world: &World) -> String {
             format!(", successors {successors}")
         };
         print_line(format!(
-            "    {}: {} cores, {} edges{after}",
-            region.name, region.cores, region.edges
+            "    {}: {}, {}{after}",
+            region.name,
+            out::counted(region.cores, "core"),
+            out::counted(region.edges, "edge")
         ));
     }
-    print_line(format!("  {} zones", world.zones.len()));
+    print_line(format!("  {}", out::counted(world.zones.len(), "zone")));
     for zone in &world.zones {
         let transit = match zone.transit {
             Transit::Allow => "edges outside the zone may forward its traffic",
             Transit::Deny => "clients outside the zone are redirected to its edges",
         };
-        let shards = zone.shards;
+        let shards = out::counted(zone.shards, "shard");
         print_line(format!(
-            "    {}: {}; {shards} shards per home region; {transit}",
+            "    {}: {}; {shards} per home region; {transit}",
             zone.name,
             names(world, &zone.regions).join(", ")
         ));
     }
-    print_line(format!("  {} tenants", world.tenants.len()));
+    print_line(format!("  {}", out::counted(world.tenants.len(), "tenant")));
     for tenant in &world.tenants {
         let zone = world.zone(tenant.zone).map_or("?", |zone| zone.name.as_str());
         print_line(format!(
@@ -138,10 +130,10 @@ fn summary(world: &World) -> String {
             survives(world, tenant)
         ));
     }
-    out
+    text
 }
 
-fn facts(world: &World) -> serde_json::Value {
+fn json_summary(world: &World) -> serde_json::Value {
     serde_json::json!({
         "valid": true,
         "name": world.name,
@@ -173,7 +165,7 @@ mod tests {
             for tenant in &world.tenants {
                 assert!(summary.contains(tenant.id.as_str()), "{summary}");
             }
-            assert_eq!(facts(&world)["valid"], true);
+            assert_eq!(json_summary(&world)["valid"], true);
         }
         assert!(
             summary(&World::default_world())
@@ -186,7 +178,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("world.toml");
         std::fs::write(&file, "name = 7").unwrap();
-        let check = |file: PathBuf| run(&Options { verb: Verb::Check { file, json: false } });
+        let check = |file: PathBuf| run(&Command::Check { file, json: false });
         assert!(check(file).unwrap_err().to_string().contains("not a valid world"));
         assert!(check(dir.path().join("none.toml")).unwrap_err().to_string().contains("none.toml"));
         assert!(check("three-regions".into()).is_ok());

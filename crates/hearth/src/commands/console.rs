@@ -37,14 +37,14 @@ pub(crate) struct Options {
 /// # Errors
 /// Fails if no local mesh is running or the token file cannot be read.
 pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
-    let (admin, secret) = locate(&options).await?;
+    let (admin, token) = locate(&options).await?;
     let url = format!("{admin}/console/");
     if options.json {
-        return Ok(out::json(&json!({ "url": url, "secret": secret }))?);
+        return Ok(out::json(&json!({ "url": url, "secret": token }))?);
     }
-    out::line(format_args!("console  {url}"))?;
-    if let Some(secret) = secret {
-        out::line(format_args!("secret   {secret}"))?;
+    out::line(format_args!("console      {url}"))?;
+    if let Some(token) = token {
+        out::line(format_args!("admin token  {token}"))?;
     }
     if !options.no_open && std::io::stdout().is_terminal() {
         open(&url);
@@ -56,8 +56,8 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
 async fn locate(options: &Options) -> anyhow::Result<(String, Option<String>)> {
     if let Some(admin) = &options.admin {
         let Some(file) = &options.token_file else { return Ok((admin.clone(), None)) };
-        let secret = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
-        return Ok((admin.clone(), Some(secret.trim().to_owned())));
+        let token = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
+        return Ok((admin.clone(), Some(token.trim().to_owned())));
     }
     let dir = options.data.path()?;
     // The discovery file survives `kill -9`, so check that the mesh is actually running.

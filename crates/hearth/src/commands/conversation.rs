@@ -8,15 +8,9 @@ use control_api::discovery::DataDir;
 use wire::ConversationId;
 
 /// Move conversations between regions
-#[derive(Args, Debug)]
-#[command(after_help = "Example:\n  hearth conversation move cnv_… --to us-east")]
-pub(crate) struct Options {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(Subcommand, Debug)]
-enum Verb {
+#[command(after_help = "Example:\n  hearth conversation move cnv_… --to us-east")]
+pub(crate) enum Command {
     /// Move a conversation to another home region while it stays in use. Clients see only a higher
     /// epoch. With --admin, use any core in the conversation's zone
     #[command(
@@ -27,7 +21,7 @@ enum Verb {
 }
 
 #[derive(Args, Debug)]
-struct Move {
+pub(crate) struct Move {
     /// Conversation ID
     conversation: ConversationId,
     /// Name of the new home region
@@ -46,10 +40,10 @@ struct Move {
 ///
 /// # Errors
 /// Fails if the mesh is unreachable or rejects the move.
-pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
-    let Verb::Move(asked) = options.verb;
-    let command = format!("/conversations/{}/move/{}", asked.conversation, asked.to);
-    let moved: MoveStatus = match asked.core.execute(&command).await? {
+pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
+    let Command::Move(asked) = command;
+    let path = format!("/conversations/{}/move/{}", asked.conversation, asked.to);
+    let moved: MoveStatus = match asked.core.execute(&path).await? {
         Some(moved) => moved,
         None => {
             Control::open(&asked.data.path()?)?

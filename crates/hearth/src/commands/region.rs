@@ -1,7 +1,6 @@
 //! `hearth region`, `hearth node` and `hearth link`: inspect and fail over regions, and simulate
 //! failures for drills.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
@@ -12,17 +11,11 @@ use control_api::{FailoverStatus, RegionStatus};
 use wire::NodeId;
 
 /// Inspect, drain and fail over regions, or simulate a region outage
-#[derive(Args, Debug)]
+#[derive(Subcommand, Debug)]
 #[command(
     after_help = "Examples:\n  hearth region status\n  hearth region kill eu-west\n  hearth region restore eu-west"
 )]
-pub(crate) struct RegionOptions {
-    #[command(subcommand)]
-    verb: RegionVerb,
-}
-
-#[derive(Subcommand, Debug)]
-enum RegionVerb {
+pub(crate) enum RegionCommand {
     /// Show each region's state, its nodes and the shards they own
     #[command(after_help = "Example:\n  hearth region status --json")]
     Status {
@@ -55,7 +48,7 @@ enum RegionVerb {
 }
 
 #[derive(Args, Debug)]
-struct Failover {
+pub(crate) struct Failover {
     /// Region name
     name: String,
     /// Fail over although the region is down. Messages that were not yet replicated are missing
@@ -69,7 +62,7 @@ struct Failover {
 }
 
 #[derive(Args, Debug)]
-struct Failback {
+pub(crate) struct Failback {
     /// Region name
     name: String,
     #[command(flatten)]
@@ -79,7 +72,7 @@ struct Failback {
 }
 
 #[derive(Args, Debug)]
-struct RegionName {
+pub(crate) struct RegionName {
     /// Region name
     name: String,
     #[command(flatten)]
@@ -87,7 +80,7 @@ struct RegionName {
 }
 
 #[derive(Args, Debug)]
-struct Common {
+pub(crate) struct Common {
     /// Print one JSON object per line
     #[arg(long)]
     json: bool,
@@ -96,15 +89,9 @@ struct Common {
 }
 
 /// Simulate the failure of a node in the local mesh
-#[derive(Args, Debug)]
-#[command(after_help = "Example:\n  hearth node kill r1/core/2")]
-pub(crate) struct NodeOptions {
-    #[command(subcommand)]
-    verb: NodeVerb,
-}
-
 #[derive(Subcommand, Debug)]
-enum NodeVerb {
+#[command(after_help = "Example:\n  hearth node kill r1/core/2")]
+pub(crate) enum NodeCommand {
     /// Simulate a crash: stop a node immediately and close its sockets
     #[command(after_help = "Example:\n  hearth node kill r1/core/2")]
     Kill(Node),
@@ -114,7 +101,7 @@ enum NodeVerb {
 }
 
 #[derive(Args, Debug)]
-struct Node {
+pub(crate) struct Node {
     /// Node ID, as shown by `hearth region status`
     node: NodeId,
     #[command(flatten)]
@@ -122,15 +109,9 @@ struct Node {
 }
 
 /// Simulate a network failure between two regions of the local mesh
-#[derive(Args, Debug)]
-#[command(after_help = "Example:\n  hearth link cut eu-west us-east")]
-pub(crate) struct LinkOptions {
-    #[command(subcommand)]
-    verb: LinkVerb,
-}
-
 #[derive(Subcommand, Debug)]
-enum LinkVerb {
+#[command(after_help = "Example:\n  hearth link cut eu-west us-east")]
+pub(crate) enum LinkCommand {
     /// Drop all direct traffic between two regions
     #[command(after_help = "Example:\n  hearth link cut eu-west us-east")]
     Cut(LinkEnds),
@@ -140,7 +121,7 @@ enum LinkVerb {
 }
 
 #[derive(Args, Debug)]
-struct LinkEnds {
+pub(crate) struct LinkEnds {
     /// First region
     a: String,
     /// Second region
@@ -154,17 +135,17 @@ struct LinkEnds {
 /// # Errors
 /// Fails if the mesh is unreachable or rejects the command, or if a failover requires
 /// `--accept-loss`.
-pub(crate) async fn region(options: RegionOptions) -> anyhow::Result<()> {
-    match options.verb {
-        RegionVerb::Status { name, common } => status(name.as_deref(), &common).await,
-        RegionVerb::Kill(named) => change(&named, "kill", "killed").await,
-        RegionVerb::Restore(named) => change(&named, "restore", "restored").await,
-        RegionVerb::Drain(named) => change(&named, "drain", "drained").await,
-        RegionVerb::Failover(asked) => {
+pub(crate) async fn region(command: RegionCommand) -> anyhow::Result<()> {
+    match command {
+        RegionCommand::Status { name, common } => status(name.as_deref(), &common).await,
+        RegionCommand::Kill(named) => change(&named, "kill", "killed").await,
+        RegionCommand::Restore(named) => change(&named, "restore", "restored").await,
+        RegionCommand::Drain(named) => change(&named, "drain", "drained").await,
+        RegionCommand::Failover(asked) => {
             let command = format!("failover?accept_loss={}", asked.accept_loss);
             fail(&asked.name, &command, &asked.core, &asked.common).await
         }
-        RegionVerb::Failback(asked) => {
+        RegionCommand::Failback(asked) => {
             fail(&asked.name, "failback", &asked.core, &asked.common).await
         }
     }
@@ -174,12 +155,12 @@ pub(crate) async fn region(options: RegionOptions) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// Fails if the local mesh is not running or rejects the command.
-pub(crate) async fn node(options: NodeOptions) -> anyhow::Result<()> {
-    let (node, verb, done) = match options.verb {
-        NodeVerb::Kill(node) => (node, "kill", "killed"),
-        NodeVerb::Restore(node) => (node, "restore", "restored"),
+pub(crate) async fn node(command: NodeCommand) -> anyhow::Result<()> {
+    let (node, verb, done) = match command {
+        NodeCommand::Kill(node) => (node, "kill", "killed"),
+        NodeCommand::Restore(node) => (node, "restore", "restored"),
     };
-    let region = control(&node.common.data.path()?)?.change_node(&node.node, verb).await?;
+    let region = Control::open(&node.common.data.path()?)?.change_node(&node.node, verb).await?;
     if node.common.json {
         out::json(&region)?
     } else {
@@ -192,12 +173,13 @@ pub(crate) async fn node(options: NodeOptions) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// Fails if the local mesh is not running or rejects the command.
-pub(crate) async fn link(options: LinkOptions) -> anyhow::Result<()> {
-    let (ends, verb) = match options.verb {
-        LinkVerb::Cut(ends) => (ends, "cut"),
-        LinkVerb::Heal(ends) => (ends, "heal"),
+pub(crate) async fn link(command: LinkCommand) -> anyhow::Result<()> {
+    let (ends, verb) = match command {
+        LinkCommand::Cut(ends) => (ends, "cut"),
+        LinkCommand::Heal(ends) => (ends, "heal"),
     };
-    let link = control(&ends.common.data.path()?)?.change_link(&ends.a, &ends.b, verb).await?;
+    let link =
+        Control::open(&ends.common.data.path()?)?.change_link(&ends.a, &ends.b, verb).await?;
     if ends.common.json {
         out::json(&link)?;
     } else {
@@ -211,13 +193,10 @@ pub(crate) async fn link(options: LinkOptions) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn control(dir: &Path) -> anyhow::Result<Control> {
-    Control::open(dir)
-}
-
 async fn change(named: &RegionName, verb: &str, done: &str) -> anyhow::Result<()> {
     let began = Instant::now();
-    let region = control(&named.common.data.path()?)?.change_region(&named.name, verb).await?;
+    let region =
+        Control::open(&named.common.data.path()?)?.change_region(&named.name, verb).await?;
     if named.common.json {
         out::json(&region)?;
     } else {
@@ -240,12 +219,12 @@ async fn fail(
     let began = Instant::now();
     let status = match core.execute(&format!("/regions/{name}/{command}")).await? {
         Some(status) => status,
-        None => control(&common.data.path()?)?.fail_region(name, command).await?,
+        None => Control::open(&common.data.path()?)?.fail_region(name, command).await?,
     };
     if common.json {
         out::json(&status)?;
     } else {
-        outlook(&status, seconds(began)).iter().try_for_each(out::line)?;
+        failover_table(&status, seconds(began)).iter().try_for_each(out::line)?;
     }
     if status.decided {
         return Ok(());
@@ -257,19 +236,25 @@ async fn fail(
     )
 }
 
-fn outlook(status: &FailoverStatus, seconds: f64) -> Vec<String> {
+fn failover_table(status: &FailoverStatus, seconds: f64) -> Vec<String> {
     let mut lines = vec![format!("{:<24}{:<14}missing", "shard", "owner")];
     for shard in &status.shards {
         let missing = match (shard.missing_frames_min, shard.window_ms) {
             (0, Some(0)) => "nothing".to_owned(),
             (frames, Some(window)) => {
                 let window = Duration::from_millis(window).as_secs_f64();
-                format!(
-                    "at least {frames} frames, plus messages acknowledged in the last \
-                     {window:.1} s"
-                )
+                let recent = format!("any messages acknowledged in the last {window:.1} s");
+                if frames == 0 {
+                    recent
+                } else {
+                    format!("at least {}, plus {recent}", out::counted(frames, "log frame"))
+                }
             }
-            (frames, None) => format!("at least {frames} frames; nothing was ever replicated"),
+            (0, None) => "any acknowledged messages; nothing was ever replicated".to_owned(),
+            (frames, None) => {
+                let frames = out::counted(frames, "log frame");
+                format!("at least {frames}; nothing was ever replicated")
+            }
         };
         lines.push(format!(
             "{:<24}{:<14}{missing}",
@@ -293,7 +278,7 @@ fn seconds(began: Instant) -> f64 {
 
 async fn status(name: Option<&str>, common: &Common) -> anyhow::Result<()> {
     let dir = common.data.path()?;
-    let mut regions = control(&dir)?.regions().await?;
+    let mut regions = Control::open(&dir)?.regions().await?;
     if let Some(name) = name {
         control_api::discovery::LocalMesh::find(&dir)?.region(name)?;
         regions.retain(|region| region.name == name);
@@ -323,7 +308,7 @@ fn table(regions: &[RegionStatus]) -> Vec<String> {
                 region.shards.iter().filter(|shard| shard.node == node.node).collect();
             let forks: usize = owned.iter().map(|shard| shard.forks).sum();
             let mut right = match (node.sessions, owned.len()) {
-                (Some(sessions), _) => format!("{sessions} sessions"),
+                (Some(sessions), _) => out::counted(sessions, "session"),
                 (None, 0) => "none".to_owned(),
                 (None, n) => format!(
                     "{n}, highest epoch {}",
@@ -333,7 +318,7 @@ fn table(regions: &[RegionStatus]) -> Vec<String> {
             if forks > 0 {
                 right += &format!("; forks to salvage: {forks}");
             }
-            right += &format!("; {} peers up", node.peers_up);
+            right += &format!("; {} up", out::counted(node.peers_up, "peer"));
             lines.push(format!("{left:<42}{:<14}{right}", node.node));
         }
         if let Some(why) = region.store.as_ref().and_then(|copy| copy.trouble.as_ref()) {

@@ -8,15 +8,9 @@ use control_api::client::{AdminEndpoint, Control};
 use control_api::discovery::DataDir;
 
 /// Disconnect client sessions
-#[derive(Args, Debug)]
-#[command(after_help = "Example:\n  hearth sessions end --tenant demo --user ann")]
-pub(crate) struct Options {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(Subcommand, Debug)]
-enum Verb {
+#[command(after_help = "Example:\n  hearth sessions end --tenant demo --user ann")]
+pub(crate) enum Command {
     /// Close the sessions of one user or a whole tenant with close code 4001. Clients with a valid
     /// token can reconnect. With --admin, run the command once for each edge
     #[command(
@@ -27,7 +21,7 @@ enum Verb {
 }
 
 #[derive(Args, Debug)]
-struct End {
+pub(crate) struct End {
     /// Tenant whose sessions to close
     #[arg(long)]
     tenant: String,
@@ -47,8 +41,8 @@ struct End {
 ///
 /// # Errors
 /// Fails if the mesh is unreachable or rejects the command.
-pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
-    let Verb::End(asked) = options.verb;
+pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
+    let Command::End(asked) = command;
     let mut query = format!("tenant={}", encode(&asked.tenant));
     if let Some(user) = &asked.user {
         query.push_str(&format!("&user={}", encode(user)));
@@ -60,7 +54,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     if asked.json {
         out::json(&ended)?;
     } else {
-        out::line(format_args!("closed {} sessions", ended.sessions))?;
+        out::line(format_args!("closed {}", out::counted(ended.sessions, "session")))?;
     }
     Ok(())
 }

@@ -1,8 +1,7 @@
 //! One SWIM pool: a thin driver around foca that owns its timers and outgoing datagrams. Performs
 //! no I/O.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::num::{NonZeroU8, NonZeroUsize};
 use std::time::Duration;
@@ -323,14 +322,14 @@ impl Pool {
     /// Returns when the next timer or [suspicion deadline](Self::judge) is due.
     pub(super) fn next_timer(&self) -> Option<Instant> {
         let suspicions = self.suspected.iter().map(|suspicion| suspicion.until);
-        suspicions.chain(self.effects.timers.peek().map(|Reverse(due)| due.at)).min()
+        suspicions.chain(self.effects.timers.keys().next().map(|(at, _)| *at)).min()
     }
 
     /// Fires all timers that are due.
     pub(super) fn fire(&mut self, now: Instant) {
         while self.next_timer().is_some_and(|at| at <= now) {
-            let Some(Reverse(due)) = self.effects.timers.pop() else { return };
-            let done = self.foca.handle_timer(due.timer, &mut self.effects);
+            let Some((_, timer)) = self.effects.timers.pop_first() else { return };
+            let done = self.foca.handle_timer(timer, &mut self.effects);
             note(done, "gossip timer");
         }
     }
@@ -380,36 +379,11 @@ fn config(timings: &PoolTimings) -> Config {
 struct Effects {
     tag: u8,
     outgoing: Vec<(NodeId, Bytes)>,
-    timers: BinaryHeap<Reverse<ScheduledTimer>>,
+    /// Keyed by deadline and then by `timed`, so that timers with the same deadline fire in the
+    /// order in which they were set.
+    timers: BTreeMap<(Instant, u64), Timer<Member>>,
     timed: u64,
     changed: bool,
-}
-
-/// A scheduled timer. Timers with the same deadline fire in the order in which they were set.
-struct ScheduledTimer {
-    at: Instant,
-    n: u64,
-    timer: Timer<Member>,
-}
-
-impl PartialEq for ScheduledTimer {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other).is_eq()
-    }
-}
-
-impl Eq for ScheduledTimer {}
-
-impl PartialOrd for ScheduledTimer {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for ScheduledTimer {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        (self.at, self.n).cmp(&(other.at, other.n))
-    }
 }
 
 impl Runtime<Member> for &mut Effects {
@@ -429,11 +403,7 @@ impl Runtime<Member> for &mut Effects {
 
     fn submit_after(&mut self, timer: Timer<Member>, after: Duration) {
         self.timed += 1;
-        self.timers.push(Reverse(ScheduledTimer {
-            at: Instant::now() + after,
-            n: self.timed,
-            timer,
-        }));
+        self.timers.insert((Instant::now() + after, self.timed), timer);
     }
 }
 

@@ -64,11 +64,15 @@ async fn a_node_behind_a_cut_link_is_not_declared_dead_while_a_third_region_reac
     let nodes = rig.start_all(&ALL).await;
     let watchers: Vec<_> = [(0, 2), (2, 0), (1, 0), (1, 2)]
         .into_iter()
-        .map(|(who, whom)| {
-            let (mut watch, whom) = (nodes[who].membership(), nodes[whom].node().clone());
+        .map(|(observer, observed)| {
+            let (mut watch, observed) =
+                (nodes[observer].membership(), nodes[observed].node().clone());
             tokio::spawn(async move {
                 while watch.changed().await.is_ok() {
-                    assert!(watch.borrow_and_update().is_alive(&whom), "{whom} was declared dead");
+                    assert!(
+                        watch.borrow_and_update().is_alive(&observed),
+                        "{observed} was declared dead"
+                    );
                 }
             })
         })

@@ -68,7 +68,7 @@ pub enum OptionsError {
     Refused(String),
 }
 
-fn refused(error: &RedisError) -> OptionsError {
+fn options_error(error: &RedisError) -> OptionsError {
     OptionsError::Refused(error.to_string())
 }
 
@@ -108,22 +108,22 @@ impl Connector {
             if let Some(certificates) = certificates {
                 cluster = cluster.certs(certificates);
             }
-            Either::Cluster(cluster.build().map_err(|error| refused(&error))?)
+            Either::Cluster(cluster.build().map_err(|error| options_error(&error))?)
         } else {
             let [server] = <[_; 1]>::try_from(servers).map_err(|_| OptionsError::Servers)?;
-            let mut login = server.redis_settings().clone();
+            let mut settings = server.redis_settings().clone();
             if let Some(user) = user {
-                login = login.set_username(user);
+                settings = settings.set_username(user);
             }
             if let Some(password) = password {
-                login = login.set_password(password);
+                settings = settings.set_password(password);
             }
-            let server = server.set_redis_settings(login);
+            let server = server.set_redis_settings(settings);
             let client = match certificates {
                 Some(certificates) => Client::build_with_tls(server, certificates),
                 None => Client::open(server),
             };
-            Either::Single(client.map_err(|error| refused(&error))?)
+            Either::Single(client.map_err(|error| options_error(&error))?)
         };
         Ok(Self { client, connection: OnceLock::new() })
     }
@@ -163,7 +163,7 @@ fn address(server: &str, is_tls: bool) -> Result<ConnectionInfo, OptionsError> {
     } else {
         ConnectionAddr::Tcp(host, port)
     };
-    address.into_connection_info().map_err(|error| refused(&error))
+    address.into_connection_info().map_err(|error| options_error(&error))
 }
 
 fn certificates(RedisTls { ca, client }: RedisTls) -> TlsCertificates {

@@ -46,10 +46,10 @@ pub(super) fn gather(dir: &Path) -> anyhow::Result<Certificates> {
     };
     let (cert_pem, key_pem) = (read(&ca)?, read(&key)?);
     authority::refuse_exposed(&key)?;
-    let wrong = || format!("invalid CA in {} and {}", ca.display(), key.display());
+    let invalid_ca = || format!("invalid CA in {} and {}", ca.display(), key.display());
     let issuer = KeyPair::from_pem(&key_pem)
         .and_then(|key| Issuer::from_ca_cert_pem(&cert_pem, key))
-        .with_context(wrong)?;
+        .with_context(invalid_ca)?;
     let (chain, key_pem) = issue(&issuer).context("cannot issue the certificate for edges")?;
     Ok(Certificates { tls: Tls::from_pem(&chain, &key_pem, None)?, ca })
 }
@@ -97,12 +97,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let first = gather(dir.path()).unwrap().ca;
         let pem = || fs::read_to_string(&first).unwrap();
-        let made = pem();
+        let original = pem();
         gather(dir.path()).unwrap();
-        assert_eq!(pem(), made);
+        assert_eq!(pem(), original);
         fs::remove_file(dir.path().join(KEY_FILE)).unwrap();
         gather(dir.path()).unwrap();
-        assert_ne!(pem(), made);
+        assert_ne!(pem(), original);
         fs::write(dir.path().join(KEY_FILE), "no key").unwrap();
         assert!(gather(dir.path()).is_err());
     }

@@ -41,12 +41,14 @@ impl NodeContext {
         let name = common.who.node.clone();
         let node = world.node_named(&name).with_context(|| format!("{file}: node"))?;
         if node.role != role {
-            let [is, other] = match node.role {
+            let [role_name, subcommand] = match node.role {
                 NodeRole::Core => ["a core", "core"],
                 NodeRole::Edge => ["an edge", "edge"],
                 NodeRole::Worker => ["a worker", "worker"],
             };
-            bail!("{file}: {name} is {is}: start it with `hearth {other} --config {file}`");
+            bail!(
+                "{file}: {name} is {role_name}: start it with `hearth {subcommand} --config {file}`"
+            );
         }
         let addresses = Addresses::read(&common.who.nodes, &world)?;
         let nodes = common.who.nodes.display();
@@ -60,7 +62,7 @@ impl NodeContext {
         let region = world.region_name(node.region);
         let context = Self { common: common.clone(), world, node, name, region, own };
         // Check that the certificate belongs to this node before anything is started.
-        context.prove()?;
+        context.check_certificate()?;
         Ok(context)
     }
 
@@ -111,13 +113,13 @@ impl NodeContext {
         Ok(Admission { named: Some(named), revoked })
     }
 
-    fn prove(&self) -> anyhow::Result<()> {
+    fn check_certificate(&self) -> anyhow::Result<()> {
         let cert = self.common.mesh.cert.display();
-        let proven = self.identity()?.node().with_context(|| format!("[mesh] cert: {cert}"))?;
-        if proven != self.node {
-            let (proven, name) = (self.world.name_of(&proven), &self.name);
+        let certified = self.identity()?.node().with_context(|| format!("[mesh] cert: {cert}"))?;
+        if certified != self.node {
+            let (certified, name) = (self.world.name_of(&certified), &self.name);
             bail!(
-                "[mesh] cert: {cert} belongs to {proven}, not to {name}: issue one with \
+                "[mesh] cert: {cert} belongs to {certified}, not to {name}: issue one with \
                  `hearth admin ca issue --node {name}`"
             );
         }
@@ -135,7 +137,16 @@ impl NodeContext {
     }
 }
 
-pub(crate) fn read_world(path: &Path) -> anyhow::Result<World> {
+/// Reads the file that the configuration key `key` names.
+pub(super) fn read_text(path: &Path, key: &str) -> anyhow::Result<String> {
+    fs::read_to_string(path).with_context(|| format!("{key}: cannot read {}", path.display()))
+}
+
+/// Reads and validates a world file.
+///
+/// # Errors
+/// Fails if the file cannot be read or is not a valid world.
+pub fn read_world(path: &Path) -> anyhow::Result<World> {
     let file = path.display();
     let text =
         fs::read_to_string(path).with_context(|| format!("cannot read the world file {file}"))?;
@@ -145,8 +156,7 @@ pub(crate) fn read_world(path: &Path) -> anyhow::Result<World> {
 /// Reads the serial numbers from a certificate revocation list.
 fn revoked(path: &Path) -> anyhow::Result<BTreeSet<String>> {
     let file = path.display();
-    let text =
-        fs::read_to_string(path).with_context(|| format!("[mesh] revoked: cannot read {file}"))?;
+    let text = read_text(path, "[mesh] revoked")?;
     Admission::revoked_in(&text).map_err(|InvalidSerial { line, text }| {
         anyhow::anyhow!(
             "[mesh] revoked: {file}:{line}: {text:?} is not a hexadecimal serial number, as \

@@ -1,6 +1,6 @@
 //! The lifecycle state of a node. Admin commands and signals change it, and `/readyz` reports it.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 pub(crate) use admin::console::State;
 use tokio_util::sync::CancellationToken;
@@ -18,12 +18,12 @@ impl Default for Lifecycle {
 
 impl Lifecycle {
     pub(crate) fn state(&self) -> State {
-        self.lock().0
+        self.now.lock().0
     }
 
     /// Marks startup as complete.
     pub(crate) fn begin(&self) {
-        self.lock().0 = State::Serving;
+        self.now.lock().0 = State::Serving;
     }
 
     /// Enters the draining state. Returns a token that cancels the drain, which the caller must
@@ -32,7 +32,7 @@ impl Lifecycle {
     /// # Errors
     /// Fails if the node is starting or shutting down.
     pub(crate) fn drain(&self) -> Result<Option<CancellationToken>, String> {
-        let mut now = self.lock();
+        let mut now = self.now.lock();
         match now.0 {
             State::Serving => {
                 *now = (State::Draining, CancellationToken::new());
@@ -46,7 +46,7 @@ impl Lifecycle {
 
     /// Marks the drain as complete, unless its token was cancelled.
     pub(crate) fn drained(&self, drain: &CancellationToken) {
-        let mut now = self.lock();
+        let mut now = self.now.lock();
         if !drain.is_cancelled() && now.0 == State::Draining {
             now.0 = State::Drained;
         }
@@ -58,7 +58,7 @@ impl Lifecycle {
     /// # Errors
     /// Fails if the node is starting or shutting down.
     pub(crate) fn undrain(&self, change: impl FnOnce()) -> Result<(), String> {
-        let mut now = self.lock();
+        let mut now = self.now.lock();
         match now.0 {
             State::Serving => Ok(()),
             State::Draining | State::Drained => {
@@ -74,13 +74,9 @@ impl Lifecycle {
 
     /// Enters the shutdown state, which is final.
     pub(crate) fn end(&self) {
-        let mut now = self.lock();
+        let mut now = self.now.lock();
         now.1.cancel();
         now.0 = State::Ending;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, (State, CancellationToken)> {
-        self.now.lock()
     }
 }
 

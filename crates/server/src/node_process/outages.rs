@@ -11,10 +11,9 @@ use std::time::Duration;
 
 use ::store::scylla::Scylla;
 use metrics::Gauge;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
-use tokio_util::sync::CancellationToken;
 use topology::Addresses;
 use topology::World;
 use wire::{Durability, RegionId, ZoneId};
@@ -34,18 +33,14 @@ pub(super) struct Outages(Mutex<BTreeSet<String>>);
 
 impl Outages {
     pub(super) fn remarks(&self) -> Vec<String> {
-        self.lock().iter().cloned().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.0.lock()
+        self.0.lock().iter().cloned().collect()
     }
 }
 
 /// The outage state of one monitored resource.
 struct Monitored {
     gauge: Gauge,
-    remark: String,
+    warning: String,
     is_lost: bool,
     /// The time when the resource was last available, or else when monitoring started.
     seen_at: Instant,
@@ -55,31 +50,31 @@ struct Monitored {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
     Lost,
-    Back,
+    Recovered,
 }
 
 impl Monitored {
-    fn new(gauge: Gauge, remark: String, now: Instant) -> Self {
+    fn new(gauge: Gauge, warning: String, now: Instant) -> Self {
         gauge.set(1.0);
-        Self { gauge, remark, is_lost: false, seen_at: now, timeout: START_GRACE }
+        Self { gauge, warning, is_lost: false, seen_at: now, timeout: START_GRACE }
     }
 
-    fn look(&mut self, is_there: bool, outages: &Outages, now: Instant) -> Option<Change> {
-        if is_there {
+    fn update(&mut self, is_available: bool, outages: &Outages, now: Instant) -> Option<Change> {
+        if is_available {
             (self.seen_at, self.timeout) = (now, LOST_AFTER);
         }
-        let is_lost = !is_there && now - self.seen_at >= self.timeout;
+        let is_lost = !is_available && now - self.seen_at >= self.timeout;
         if is_lost == self.is_lost {
             return None;
         }
         self.is_lost = is_lost;
         self.gauge.set(if is_lost { 0.0 } else { 1.0 });
         if is_lost {
-            outages.lock().insert(self.remark.clone());
+            outages.0.lock().insert(self.warning.clone());
             Some(Change::Lost)
         } else {
-            outages.lock().remove(&self.remark);
-            Some(Change::Back)
+            outages.0.lock().remove(&self.warning);
+            Some(Change::Recovered)
         }
     }
 }
@@ -90,32 +85,31 @@ pub(super) async fn watch_regions(
     world: Arc<World>,
     addresses: watch::Receiver<Arc<Addresses>>,
     outages: Arc<Outages>,
-    stop: CancellationToken,
 ) {
     let mut regions: BTreeMap<RegionId, Monitored> = BTreeMap::new();
     let membership = node.mesh.membership();
-    let look = |now| {
-        let named: BTreeSet<_> = addresses.borrow().iter().map(|(id, _)| id.region).collect();
-        let living: BTreeSet<_> = membership.borrow().nodes.keys().map(|id| id.region).collect();
-        for id in named {
+    let check = |now| {
+        let configured: BTreeSet<_> = addresses.borrow().iter().map(|(id, _)| id.region).collect();
+        let live: BTreeSet<_> = membership.borrow().nodes.keys().map(|id| id.region).collect();
+        for id in configured {
             let name = world.region_name(id);
             let monitor = regions.entry(id).or_insert_with(|| {
                 let gauge = metrics::gauge!("hearth_region_reachable", "region" => name.clone());
                 Monitored::new(gauge, format!("mesh: region {name} is lost"), now)
             });
-            match monitor.look(id == node.id.region || living.contains(&id), &outages, now) {
+            match monitor.update(id == node.id.region || live.contains(&id), &outages, now) {
                 Some(Change::Lost) => tracing::warn!(
                     region = name,
                     "region lost: none of its nodes responds. Its multi-region \
                      conversations continue in the next region; its single-region \
                      conversations wait for it to return or for `hearth region failover`"
                 ),
-                Some(Change::Back) => tracing::warn!(region = name, "region is back"),
+                Some(Change::Recovered) => tracing::warn!(region = name, "region is back"),
                 None => {}
             }
         }
     };
-    poll_until_stopped(look, stop).await;
+    poll(check).await;
 }
 
 /// Monitors whether every configured datacenter has a reachable server, and whether the store can
@@ -123,35 +117,34 @@ pub(super) async fn watch_regions(
 pub(super) async fn watch_store(
     store: Scylla,
     world: Arc<World>,
-    named: Vec<String>,
+    configured: Vec<String>,
     outages: Arc<Outages>,
-    stop: CancellationToken,
 ) {
     let mut datacenters: BTreeMap<String, Monitored> = BTreeMap::new();
     let mut redundancy: BTreeMap<(ZoneId, Durability), Monitored> = BTreeMap::new();
-    let look = |now| {
-        let there = store.datacenters();
-        for name in &named {
+    let check = |now| {
+        let actual = store.datacenters();
+        for name in &configured {
             let monitor = datacenters.entry(name.clone()).or_insert_with(|| {
                 let gauge =
                     metrics::gauge!("hearth_store_datacenter_reachable", "datacenter" => name.clone());
                 Monitored::new(gauge, format!("store: datacenter {name} is lost"), now)
             });
-            let answers = there.get(name).is_some_and(|servers| servers.up > 0);
-            match monitor.look(answers, &outages, now) {
+            let is_reachable = actual.get(name).is_some_and(|servers| servers.up > 0);
+            match monitor.update(is_reachable, &outages, now) {
                 Some(Change::Lost) => tracing::warn!(
                     datacenter = name,
                     "datacenter of the store lost: none of its servers responds. \
                      Single-region conversations of its region wait; all others continue \
                      while a quorum is available"
                 ),
-                Some(Change::Back) => {
+                Some(Change::Recovered) => {
                     tracing::warn!(datacenter = name, "datacenter of the store is back");
                 }
                 None => {}
             }
         }
-        for (zone, durability, is_kept) in store.redundancy(&there) {
+        for (zone, durability, is_redundant) in store.redundancy(&actual) {
             let name = world.zone(zone).map(|zone| zone.name.to_string()).unwrap_or_default();
             let monitor = redundancy.entry((zone, durability)).or_insert_with(|| {
                 let gauge = metrics::gauge!(
@@ -163,31 +156,29 @@ pub(super) async fn watch_store(
                     now,
                 )
             });
-            match monitor.look(is_kept, &outages, now) {
+            match monitor.update(is_redundant, &outages, now) {
                 Some(Change::Lost) => tracing::warn!(
                     zone = name,
                     %durability,
                     "redundancy lost: writes are still acknowledged, but another store \
                      failure will stop them"
                 ),
-                Some(Change::Back) => {
+                Some(Change::Recovered) => {
                     tracing::warn!(zone = name, %durability, "redundancy is back");
                 }
                 None => {}
             }
         }
     };
-    poll_until_stopped(look, stop).await;
+    poll(check).await;
 }
 
-async fn poll_until_stopped(mut look: impl FnMut(Instant), stop: CancellationToken) {
+async fn poll(mut check: impl FnMut(Instant)) {
     let mut tick = tokio::time::interval(INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            _ = tick.tick() => look(Instant::now()),
-        }
+        tick.tick().await;
+        check(Instant::now());
     }
 }
 
@@ -199,18 +190,18 @@ mod tests {
     fn brief_interruptions_are_ignored_and_each_outage_and_recovery_is_reported_once() {
         let (outages, mut now) = (Outages::default(), Instant::now());
         let mut monitor = Monitored::new(Gauge::noop(), "it is lost".to_owned(), now);
-        let mut look = |is_there, seconds| {
+        let mut check = |is_available, seconds| {
             now += Duration::from_secs(seconds);
-            monitor.look(is_there, &outages, now)
+            monitor.update(is_available, &outages, now)
         };
-        assert_eq!(look(false, 29), None, "it may still be starting");
-        assert_eq!(look(true, 0), None);
-        assert_eq!(look(false, 2), None);
-        assert_eq!(look(true, 0), None);
-        assert_eq!(look(false, 3), Some(Change::Lost));
+        assert_eq!(check(false, 29), None, "it may still be starting");
+        assert_eq!(check(true, 0), None);
+        assert_eq!(check(false, 2), None);
+        assert_eq!(check(true, 0), None);
+        assert_eq!(check(false, 3), Some(Change::Lost));
         assert_eq!(outages.remarks(), ["it is lost"]);
-        assert_eq!(look(false, 9), None);
-        assert_eq!(look(true, 1), Some(Change::Back));
+        assert_eq!(check(false, 9), None);
+        assert_eq!(check(true, 1), Some(Change::Recovered));
         assert_eq!(outages.remarks(), Vec::<String>::new());
     }
 }

@@ -18,9 +18,9 @@ impl FromStr for Network {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let network = text.parse::<IpNet>().ok().map(|network| network.trunc());
-        let alone = || text.parse::<IpAddr>().ok().map(IpNet::from);
+        let single_address = || text.parse::<IpAddr>().ok().map(IpNet::from);
         network
-            .or_else(alone)
+            .or_else(single_address)
             .map(Self)
             .ok_or("expected an address or network, such as 10.0.0.1, 10.0.0.0/8 or fd00::/8")
     }

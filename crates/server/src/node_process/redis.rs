@@ -1,7 +1,6 @@
 //! The Redis servers that hold the soft state of an edge's region, as configured in `[redis]`.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
@@ -10,6 +9,7 @@ use topology::World;
 use wire::{RegionId, ZoneId};
 
 use super::config::RedisSection;
+use super::context::read_text;
 use crate::authority;
 
 /// Builds the region's shared state from the `[redis]` section.
@@ -68,12 +68,12 @@ fn options(config: &RedisSection) -> anyhow::Result<RedisOptions> {
         Some(ca) => {
             let client = match (tls_cert, tls_key) {
                 (Some(cert), Some(key)) => Some((
-                    text(cert, "tls_cert")?.into_bytes(),
+                    read_text(cert, "tls_cert")?.into_bytes(),
                     secret(key, "tls_key")?.into_bytes(),
                 )),
                 _ => None,
             };
-            Some(RedisTls { ca: Some(text(ca, "tls_ca")?.into_bytes()), client })
+            Some(RedisTls { ca: Some(read_text(ca, "tls_ca")?.into_bytes()), client })
         }
         None => None,
     };
@@ -83,9 +83,5 @@ fn options(config: &RedisSection) -> anyhow::Result<RedisOptions> {
 
 fn secret(path: &Path, what: &str) -> anyhow::Result<String> {
     authority::refuse_exposed(path).with_context(|| what.to_owned())?;
-    text(path, what)
-}
-
-fn text(path: &Path, what: &str) -> anyhow::Result<String> {
-    fs::read_to_string(path).with_context(|| format!("{what}: cannot read {}", path.display()))
+    read_text(path, what)
 }

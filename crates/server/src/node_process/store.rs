@@ -8,7 +8,7 @@ use ::store::scylla::schema::{SchemaError, SchemaIssue};
 use ::store::scylla::{OpenError, Scylla, ScyllaOptions};
 use ::store::{Store, StoreError};
 use anyhow::{Context as _, anyhow, bail};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use topology::World;
@@ -40,7 +40,7 @@ struct HealthState {
 impl Health {
     /// Returns the store problems that make the node unready.
     pub(crate) fn troubles(&self) -> Vec<String> {
-        let now = self.lock();
+        let now = self.now.lock();
         let opening =
             (!now.opened && now.failing.is_empty()).then(|| "store: not connected yet".to_owned());
         let failing = now.failing.iter().map(|(what, why)| format!("store: {what}: {why}"));
@@ -48,7 +48,7 @@ impl Health {
     }
 
     fn set(&self, what: &str, state: Result<(), String>) {
-        let mut now = self.lock();
+        let mut now = self.now.lock();
         match state {
             Ok(()) => {
                 if now.failing.remove(what).is_some() {
@@ -64,11 +64,7 @@ impl Health {
     }
 
     fn opened(&self) {
-        *self.lock() = HealthState { opened: true, failing: BTreeMap::new() };
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HealthState> {
-        self.now.lock()
+        *self.now.lock() = HealthState { opened: true, failing: BTreeMap::new() };
     }
 }
 
@@ -230,15 +226,13 @@ fn list(wrong: &[SchemaIssue], file: &str) -> String {
         .map(|wrong| format!("{}: {}", wrong.what, wrong.hint))
         .collect();
     if missing > 0 {
+        let subject = if missing == 1 { "keyspace or table is" } else { "keyspaces or tables are" };
         all.insert(
             0,
-            format!(
-                "{missing} keyspaces or tables are missing: run hearth admin schema apply \
-             --config {file}"
-            ),
+            format!("{missing} {subject} missing: run hearth admin schema apply --config {file}"),
         );
     }
-    all.join("; also ")
+    all.join(" | ")
 }
 
 /// Returns one shard for each combination of zone and durability class homed in `region`, keyed by

@@ -1,13 +1,13 @@
 //! Reads the password and TLS files in `[store]`, with which a node and its store authenticate each
 //! other.
 
-use std::fs;
 use std::path::Path;
 
 use ::store::scylla::access::{Access, Login, Tls};
 use anyhow::{Context as _, bail};
 
 use super::config::StoreSection;
+use super::context::read_text;
 use crate::authority;
 
 /// Reads the current credentials.
@@ -17,7 +17,7 @@ use crate::authority;
 pub(super) fn read(store: &StoreSection) -> anyhow::Result<Access> {
     let login = match (&store.user, &store.password_file) {
         (Some(user), Some(file)) => {
-            let password = secret(file, "password_file")?;
+            let password = secret(file, "[store] password_file")?;
             Some(Login { user: user.clone(), password })
         }
         _ => None,
@@ -25,11 +25,13 @@ pub(super) fn read(store: &StoreSection) -> anyhow::Result<Access> {
     let tls = match &store.tls_ca {
         Some(ca) => {
             let own = match (&store.tls_cert, &store.tls_key) {
-                (Some(cert), Some(key)) => Some((text(cert, "tls_cert")?, secret(key, "tls_key")?)),
+                (Some(cert), Some(key)) => {
+                    Some((read_text(cert, "[store] tls_cert")?, secret(key, "[store] tls_key")?))
+                }
                 _ => None,
             };
             let server_name = store.tls_name.clone();
-            Some(Tls { authorities: text(ca, "tls_ca")?, server_name, own })
+            Some(Tls { authorities: read_text(ca, "[store] tls_ca")?, server_name, own })
         }
         None => None,
     };
@@ -37,17 +39,12 @@ pub(super) fn read(store: &StoreSection) -> anyhow::Result<Access> {
 }
 
 fn secret(path: &Path, what: &str) -> anyhow::Result<String> {
-    let secret = text(path, what)?;
-    authority::refuse_exposed(path).with_context(|| format!("[store] {what}"))?;
+    let secret = read_text(path, what)?;
+    authority::refuse_exposed(path).with_context(|| what.to_owned())?;
     // Editors and `echo` add a trailing newline.
     let secret = secret.trim_end_matches(['\r', '\n']);
     if secret.is_empty() {
-        bail!("[store] {what}: {} is empty", path.display());
+        bail!("{what}: {} is empty", path.display());
     }
     Ok(secret.to_owned())
-}
-
-fn text(path: &Path, what: &str) -> anyhow::Result<String> {
-    fs::read_to_string(path)
-        .with_context(|| format!("[store] {what}: cannot read {}", path.display()))
 }

@@ -1,13 +1,10 @@
 //! Reads the TLS files in `[edge]`, with which an edge authenticates itself to clients.
 
-use std::fs;
-use std::path::Path;
-
 use anyhow::{Context as _, bail};
 use edge::Tls;
 
 use super::config::EdgeSection;
-use super::context::NodeContext;
+use super::context::{NodeContext, read_text};
 use crate::authority;
 
 /// Reads the current TLS configuration. Returns `None` if TLS is disabled.
@@ -17,11 +14,11 @@ use crate::authority;
 /// not HTTPS.
 pub(super) fn read(edge: &EdgeSection, context: &NodeContext) -> anyhow::Result<Option<Tls>> {
     let (Some(cert), Some(key)) = (&edge.tls_cert, &edge.tls_key) else { return Ok(None) };
-    let (chain, key_pem) = (text(cert, "tls_cert")?, text(key, "tls_key")?);
+    let (chain, key_pem) = (read_text(cert, "[edge] tls_cert")?, read_text(key, "[edge] tls_key")?);
     authority::refuse_exposed(key)?;
     let tickets = match &edge.tls_tickets {
         Some(path) => {
-            let secrets = text(path, "tls_tickets")?;
+            let secrets = read_text(path, "[edge] tls_tickets")?;
             authority::refuse_exposed(path)?;
             Some(secrets)
         }
@@ -34,9 +31,4 @@ pub(super) fn read(edge: &EdgeSection, context: &NodeContext) -> anyhow::Result<
     }
     let tls = Tls::from_pem(&chain, &key_pem, tickets.as_deref());
     tls.map(Some).with_context(|| format!("[edge] tls_cert: {}", cert.display()))
-}
-
-fn text(path: &Path, what: &str) -> anyhow::Result<String> {
-    fs::read_to_string(path)
-        .with_context(|| format!("[edge] {what}: cannot read {}", path.display()))
 }

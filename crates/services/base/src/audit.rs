@@ -45,8 +45,8 @@ pub async fn append(
     tenant: &TenantId,
     entry: &Entry,
 ) -> Result<(), Refusal> {
-    let name = serde_json::to_string(entry).expect("plain data in memory always serializes");
-    Box::pin(Journal::new(context, tenant, JOURNAL).append(entry.ts_ms, &name, entry))
+    let dedupe_key = serde_json::to_string(entry).expect("plain data in memory always serializes");
+    Box::pin(Journal::new(context, tenant, JOURNAL).append(entry.ts_ms, &dedupe_key, entry))
         .await
         .map(drop)
 }

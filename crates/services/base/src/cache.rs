@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lru::LruCache;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use wire::command::Refusal;
 
@@ -71,17 +71,13 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
         self.get_if(key, |loaded, _| loaded >= since, load).await
     }
 
-    pub fn forget(&self, key: &K) {
-        self.entries().pop(key);
-    }
-
     async fn get_if(
         &self,
         key: K,
         is_fresh: impl Fn(Instant, &V) -> bool,
         load: impl Future<Output = Result<V, Refusal>>,
     ) -> Result<V, Refusal> {
-        let entry = self.entries().get_or_insert(key, Arc::default).clone();
+        let entry = self.entries.lock().get_or_insert(key, Arc::default).clone();
         let mut entry = entry.lock().await;
         if let Some((_, value)) = entry.as_ref().filter(|(loaded, value)| is_fresh(*loaded, value))
         {
@@ -91,9 +87,5 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
         let value = load.await?;
         *entry = Some((began, value.clone()));
         Ok(value)
-    }
-
-    fn entries(&self) -> MutexGuard<'_, LruCache<K, Entry<V>>> {
-        self.entries.lock()
     }
 }

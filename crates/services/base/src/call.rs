@@ -92,9 +92,13 @@ impl Call {
     }
 }
 
+/// Returns a `bad_request` refusal with the given message.
+pub fn bad_request(message: impl ToString) -> Refusal {
+    Refusal::new(ErrorCode::BadRequest, message.to_string())
+}
+
 fn invalid_request(part: &str, why: impl ToString) -> Refusal {
-    let message = format!("invalid {part}: {}", truncate_middle(&why.to_string()));
-    Refusal::new(ErrorCode::BadRequest, message)
+    bad_request(format!("invalid {part}: {}", truncate_middle(&why.to_string())))
 }
 
 pub struct Reply {

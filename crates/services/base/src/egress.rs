@@ -16,6 +16,7 @@ use http::{HeaderMap, HeaderValue, Request, Response, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
 pub use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::ResponseFuture;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use ipnet::IpNet;
 use net::Net;
@@ -96,7 +97,7 @@ impl Egress {
     ) -> Result<Self, StartError> {
         let mut zones = BTreeMap::new();
         for (name, hosts) in config.zones {
-            let zone = world.zones.iter().find(|zone| zone.name == name);
+            let zone = world.zone_by_name(&name);
             let zone =
                 zone.ok_or_else(|| StartError(format!("the world has no zone \"{name}\"")))?;
             zones.insert(zone.id, hosts);
@@ -148,7 +149,12 @@ impl Egress {
     ) -> Result<Response<Incoming>, EgressError> {
         self.check_host(zone, rules::target(request.uri())?.0)?;
         request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static("hearth"));
-        self.client(chosen).request(request.map(Full::new)).await.map_err(|error| failed(&error))
+        self.start(chosen, request).await.map_err(|error| failed(&error))
+    }
+
+    /// Not `async`, so that hyper's client is compiled once, here, and not in every service.
+    fn start(&self, chosen: Chosen, request: Request<Bytes>) -> ResponseFuture {
+        self.client(chosen).request(request.map(Full::new))
     }
 
     /// Validates a URL in advance, so that the user gets an early error. A host name that does not

@@ -31,7 +31,7 @@ mod worker;
 use std::sync::Arc;
 
 pub use cache::Cache;
-pub use call::{Call, Handler, Reply};
+pub use call::{Call, Handler, Reply, bad_request};
 pub use consumer::{Consumer, ConsumerContext, ConsumerError, Consumers, Done, Followed, follow};
 pub use context::{ServiceContext, ServiceContextOptions};
 pub use egress::{Chosen, Egress, EgressError, retry_after};

@@ -48,7 +48,7 @@ impl CursorFile {
     /// # Errors
     /// See [`CursorError`].
     pub fn open(path: &Path) -> Result<Self, CursorError> {
-        let lock = File::create(beside(path, ".lock"))?;
+        let lock = File::create(with_suffix(path, ".lock"))?;
         lock.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => CursorError::InUse,
             TryLockError::Error(error) => error.into(),
@@ -66,17 +66,17 @@ impl CursorFile {
     pub(crate) async fn save(&self) -> Result<(), CursorError> {
         let (path, bytes) = (self.path.clone(), serde_json::to_vec(&self.cursors)?);
         let replace = move || {
-            let next = beside(&path, ".next");
-            let mut file = File::create(&next)?;
+            let temporary = with_suffix(&path, ".next");
+            let mut file = File::create(&temporary)?;
             file.write_all(&bytes)?;
             file.sync_data()?;
-            fs::rename(next, path)
+            fs::rename(temporary, path)
         };
         Ok(tokio::task::spawn_blocking(replace).await.map_err(io::Error::other)??)
     }
 }
 
-fn beside(path: &Path, suffix: &str) -> PathBuf {
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()

@@ -9,7 +9,7 @@ mod slack;
 
 use std::num::NonZeroU32;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use service::{Call, Reply, ServiceContext, Table};
@@ -184,11 +184,11 @@ impl Incoming {
         let hash = names::hash(rest);
         // Check the rate limit first, so that a flood causes no reads. Invalid secrets are not
         // counted, because they would evict the counters of valid ones.
-        self.rates().check(&hash, Instant::now())?;
+        self.rates.lock().check(&hash, Instant::now())?;
         let hooks = self.hooks(tenant, conversation).await?;
         let hook = hooks.into_iter().find(|hook| hook.secret_hash == hash);
         let hook = hook.ok_or_else(|| not_found("hook"))?;
-        self.rates().take(&hash, Instant::now())?;
+        self.rates.lock().take(&hash, Instant::now())?;
         let suspended = self.suspended.users(tenant).await?;
         if suspended.contains(&hook.user()) || suspended.contains(&hook.created_by) {
             return Err(Refusal::new(ErrorCode::Forbidden, "the hook or its creator is suspended"));
@@ -231,9 +231,5 @@ impl Incoming {
     /// URLs cannot make shard owners load an unbounded number of tables.
     fn table(&self, tenant: &TenantId, conversation: ConversationId) -> Table {
         self.context.table(tenant, &format!("hooks/incoming/{:x}", conversation.unique[15] % 16))
-    }
-
-    fn rates(&self) -> MutexGuard<'_, Rates> {
-        self.rates.lock()
     }
 }

@@ -19,7 +19,7 @@ use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use service::{Call, Handler, Reply, Service, ServiceContext, StartError};
+use service::{Call, Handler, Reply, Service, ServiceContext, StartError, bad_request};
 use wire::ErrorCode;
 use wire::command::{Actor, Refusal};
 
@@ -102,10 +102,6 @@ async fn audit(context: &ServiceContext, by: &Actor, action: &str, detail: serde
     if let Err(refusal) = service::audit::record(context, by, action, detail).await {
         tracing::error!(tenant = %by.tenant, action, %refusal, "failed to write the audit entry, the action was applied");
     }
-}
-
-fn bad_request(message: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::BadRequest, message)
 }
 
 fn not_found(what: &str) -> Refusal {

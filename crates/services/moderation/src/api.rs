@@ -5,10 +5,10 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use service::journal::EntryId;
 use service::suspensions::{Suspension, Suspensions};
-use service::{Call, Handler, Reply, ServiceContext, audit};
+use service::{Call, Handler, Reply, ServiceContext, audit, bad_request};
 use tasks::clock::unix_ms;
+use wire::UserId;
 use wire::command::Refusal;
-use wire::{ErrorCode, UserId};
 
 use crate::reports::{Reports, State, actions, intake};
 use crate::rules::Rule;
@@ -174,9 +174,5 @@ fn page(cursor: Option<String>, limit: Option<u16>) -> Result<(Option<EntryId>, 
 }
 
 fn user_in_path(call: &Call) -> Result<UserId, Refusal> {
-    UserId::new(call.path(0)?).map_err(|error| bad_request(error.to_string()))
-}
-
-fn bad_request(message: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::BadRequest, message)
+    UserId::new(call.path(0)?).map_err(bad_request)
 }

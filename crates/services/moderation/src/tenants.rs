@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde_json::json;
 use service::{Chosen, ServiceContext, audit};
 use tasks::clock::unix_ms;
@@ -66,7 +66,7 @@ impl Tenant {
     /// Returns the cached rules if they are valid for a message that the consumer received at
     /// `seen`.
     pub(crate) fn cached_rules(&self, seen: Instant) -> Option<Arc<RuleSet>> {
-        self.cached().clone().filter(|(_, expires)| seen < *expires).map(|(rules, _)| rules)
+        self.cached.lock().clone().filter(|(_, expires)| seen < *expires).map(|(rules, _)| rules)
     }
 
     /// Like [`Self::cached_rules`], but reads the rules if necessary. While reads fail, the last
@@ -79,19 +79,15 @@ impl Tenant {
         if let Some(rules) = self.cached_rules(seen) {
             return Ok(rules);
         }
-        let (began, last) = (Instant::now(), self.cached().clone().map(|(rules, _)| rules));
+        let (began, last) = (Instant::now(), self.cached.lock().clone().map(|(rules, _)| rules));
         let (rules, as_of) = match (Box::pin(read_rules(&self.context, &self.id)).await, last) {
             (Ok(stored), Some(last)) if last.rules() == stored => (last, began),
             (Ok(stored), _) => (Arc::new(compile(stored)?), began),
             (Err(_), Some(last)) => (last, Instant::now()),
             (Err(refusal), None) => return Err(refusal),
         };
-        *self.cached() = Some((rules.clone(), as_of + RULES_TTL));
+        *self.cached.lock() = Some((rules.clone(), as_of + RULES_TTL));
         Ok(rules)
-    }
-
-    fn cached(&self) -> MutexGuard<'_, Option<(Arc<RuleSet>, Instant)>> {
-        self.cached.lock()
     }
 }
 

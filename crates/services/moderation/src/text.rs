@@ -1,6 +1,6 @@
 //! Validation of the short texts that reporters and moderators write.
 
-use wire::ErrorCode;
+use service::bad_request;
 use wire::command::Refusal;
 use wire::ids::is_unprintable;
 
@@ -16,6 +16,5 @@ pub(crate) fn check_reason(reason: &str) -> Result<(), Refusal> {
     if is_line(reason, REASON_BYTES) {
         return Ok(());
     }
-    let message = format!("reason: must be a single line of 1 to {REASON_BYTES} bytes");
-    Err(Refusal::new(ErrorCode::BadRequest, message))
+    Err(bad_request(format!("reason: must be a single line of 1 to {REASON_BYTES} bytes")))
 }

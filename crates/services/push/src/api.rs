@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
-use service::{Call, Chosen, Handler, Reply};
+use service::{Call, Chosen, Handler, Reply, bad_request};
 use tasks::clock::unix_ms;
+use wire::DeviceId;
 use wire::client::request::truncate_middle;
 use wire::command::{Actor, Refusal};
-use wire::{DeviceId, ErrorCode};
 
 use crate::registration::{Address, Device, Devices, Registration};
 use crate::shared::Shared;
@@ -99,8 +99,4 @@ fn parse(body: Value) -> Result<Registration, Refusal> {
         return Err(bad_request("the provider must be fcm, apns or webpush"));
     }
     serde_json::from_value(body).map_err(|error| bad_request(truncate_middle(&error.to_string())))
-}
-
-fn bad_request(why: impl ToString) -> Refusal {
-    Refusal::new(ErrorCode::BadRequest, why.to_string())
 }

@@ -82,18 +82,18 @@ impl Recipient {
     /// the user has left.
     pub(crate) async fn compose(
         &self,
-        wanted: &ChosenMessage,
+        chosen: &ChosenMessage,
     ) -> Result<Option<Notification>, Refusal> {
-        let ChosenMessage { conversation, seq, preview } = *wanted;
+        let ChosenMessage { conversation, seq, preview } = *chosen;
         let (message, inbox) = tokio::try_join!(self.message(conversation, seq), self.inbox())?;
         // A new member's inbox may not contain the conversation yet.
-        let line = inbox.iter().find(|line| line.conversation == conversation);
-        let Some(message) = message.filter(|_| line.is_none_or(|line| line.read_seq < seq)) else {
+        let item = inbox.iter().find(|item| item.conversation == conversation);
+        let Some(message) = message.filter(|_| item.is_none_or(|item| item.read_seq < seq)) else {
             return Ok(None);
         };
-        let sender = self.name_of(&message.sender).await?;
+        let sender = self.display_name_of(&message.sender).await?;
         let content =
-            Content::new(line.and_then(|it| it.name.as_deref()), &sender, &message.draft.body);
+            Content::new(item.and_then(|it| it.name.as_deref()), &sender, &message.draft.body);
         // A badge of 0 would clear the notification on iOS.
         let badge = policy::badge(&inbox, unix_ms()).max(1);
         Ok(Some(
@@ -145,17 +145,17 @@ impl Recipient {
         &self,
         conversation: ConversationId,
     ) -> Result<ConversationSettings, Refusal> {
-        // There is no query for a single inbox line, so start a page just before this conversation.
+        // There is no query for a single inbox item, so start a page just before this conversation.
         let before = u128::from_be_bytes(conversation.unique).checked_sub(1);
         let after = before.map(|it| ConversationId { unique: it.to_be_bytes(), ..conversation });
         let answer =
             self.query_user_stream(&self.actor.user, Query::Inbox { after, limit: 0 }).await?;
         let Answer::Inbox { lines, .. } = answer else { return Err(unreadable()) };
-        let line = lines.iter().find(|line| line.conversation == conversation);
-        Ok(line.map(|line| line.settings).unwrap_or_default())
+        let item = lines.iter().find(|item| item.conversation == conversation);
+        Ok(item.map(|item| item.settings).unwrap_or_default())
     }
 
-    async fn name_of(&self, user: &UserId) -> Result<String, Refusal> {
+    async fn display_name_of(&self, user: &UserId) -> Result<String, Refusal> {
         let load = async {
             // Fall back to the user id: an outage of the sender's home region must not delay the
             // push for long.
@@ -171,9 +171,9 @@ impl Recipient {
         if let Answer::Person(person) = answer { Ok(person) } else { Err(unreadable()) }
     }
 
-    async fn query_user_stream(&self, of: &UserId, query: Query) -> Result<Answer, Refusal> {
+    async fn query_user_stream(&self, user: &UserId, query: Query) -> Result<Answer, Refusal> {
         let context = &self.shared.context;
-        let stream = context.world.user_stream_id(&self.actor.tenant, of);
+        let stream = context.world.user_stream_id(&self.actor.tenant, user);
         let stream = stream.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant"))?;
         context.query(stream, Some(self.actor.clone()), query).await
     }

@@ -82,19 +82,14 @@ impl Rosters {
         number: u8,
         version: u64,
     ) -> Result<(u8, Arc<Partition>), Refusal> {
-        let key = (tenant.clone(), number);
-        loop {
-            let load = async {
-                let entries = self.table(tenant, number).list::<bool>("").await?;
-                let users = entries.into_iter().map(|(user, _)| user).collect();
-                Ok(Arc::new(Partition { version, users }))
-            };
-            let partition = self.partitions.get(key.clone(), load).await?;
-            if partition.version == version {
-                return Ok((number, partition));
-            }
-            self.partitions.forget(&key);
-        }
+        let load = async {
+            let entries = self.table(tenant, number).list::<bool>("").await?;
+            let users = entries.into_iter().map(|(user, _)| user).collect();
+            Ok(Arc::new(Partition { version, users }))
+        };
+        let is_current = |partition: &Arc<Partition>| partition.version == version;
+        let partition = self.partitions.get_matching((tenant.clone(), number), is_current, load);
+        Ok((number, partition.await?))
     }
 
     fn table(&self, tenant: &TenantId, number: u8) -> Table {

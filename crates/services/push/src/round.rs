@@ -96,7 +96,7 @@ impl RoundRunner<'_> {
                 (permits.clone().acquire_owned().await, self.hold.clone(), running.subscribe());
             let actor = Actor { tenant: tenant.clone(), user, device: None };
             let work = Box::pin(work(Recipient::new(self.shared.clone(), actor), input));
-            self.shared.context.tasks.spawn_until_stop("push", async move {
+            self.shared.context.tasks.spawn_unboxed_until_stop("push", async move {
                 work.await.unwrap_or_else(|refusal| abandon(&refusal));
                 drop(guards);
             });

@@ -98,7 +98,11 @@ mod tests {
             let mut charge = |n: u64| {
                 let (message_ref, now_ms) = ((id, hour * 500 + n), hour * 3_600_000 + n * 120);
                 let kind = state.charge(message_ref, Budget::default(), now_ms);
-                assert_eq!(state.charge(message_ref, Budget::default(), now_ms), kind, "a replay");
+                assert_eq!(
+                    state.charge(message_ref, Budget::default(), now_ms),
+                    kind,
+                    "a replay is free"
+                );
                 kind
             };
             let sent: Vec<Kind> = (0..500).filter_map(&mut charge).collect();

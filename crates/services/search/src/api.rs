@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use serde::Deserialize;
 use serde_json::json;
-use service::{Call, Handler, Reply, ServiceContext};
+use service::{Call, Handler, Reply, ServiceContext, bad_request};
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
 use wire::{ErrorCode, UserId, ZoneId};
@@ -29,9 +29,9 @@ const LIMIT_MAX: usize = 100;
 const REBUILD_INTERVAL_MS: u64 = 3_600_000;
 
 pub(crate) struct Api {
-    context: ServiceContext,
-    config: Arc<Config>,
-    zones: HashMap<ZoneId, Arc<Zone>>,
+    pub(crate) context: ServiceContext,
+    pub(crate) config: Arc<Config>,
+    pub(crate) zones: HashMap<ZoneId, Arc<Zone>>,
 }
 
 #[async_trait]
@@ -50,14 +50,6 @@ impl Handler for Api {
 }
 
 impl Api {
-    pub(crate) fn new(
-        context: ServiceContext,
-        config: Arc<Config>,
-        zones: HashMap<ZoneId, Arc<Zone>>,
-    ) -> Self {
-        Self { context, config, zones }
-    }
-
     async fn search(&self, zone: &Zone, call: Call) -> Result<Reply, Refusal> {
         let (actor, parameters) = (call.actor()?, call.parameters::<Parameters>()?);
         let mut request = parameters.request(self.config.language_of(&actor.tenant))?;
@@ -132,13 +124,12 @@ struct Parameters {
 impl Parameters {
     /// Builds the engine request, with an empty scope.
     fn request(&self, language: Language) -> Result<Request, Refusal> {
-        let bad = |why: &str| Refusal::new(ErrorCode::BadRequest, why);
         if self.limit == Some(0) {
-            return Err(bad("limit must be at least 1"));
+            return Err(bad_request("limit must be at least 1"));
         }
         let after = self.cursor.as_ref().map(|cursor| {
             Rank::from_cursor(cursor, self.order).ok_or_else(|| {
-                bad("cursor must be the `next` value of a search with the same order")
+                bad_request("cursor must be the `next` value of a search with the same order")
             })
         });
         let from_ms = self.after_ms.map_or(0, |ms| ms.saturating_add(1));

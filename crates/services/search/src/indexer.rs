@@ -103,7 +103,7 @@ struct Batch {
     documents: Vec<Document>,
     bytes: usize,
     /// Whether a query has arrived since the last commit.
-    is_wanted: bool,
+    is_commit_requested: bool,
     /// The age of the batch's last frame when it arrived.
     lag: Duration,
 }
@@ -115,21 +115,21 @@ impl Indexer {
             let (commit_at, purge_at) = (self.commit_at(), self.purge_at());
             let is_purging = self.purge.is_some();
             tokio::select! {
-                Some(step) = steps.recv(), if self.batch.bytes < BATCH_BYTES => self.take(step),
-                () = at(commit_at) => self.commit().await?,
+                Some(step) = steps.recv(), if self.batch.bytes < BATCH_BYTES => self.add_to_batch(step),
+                () = sleep_until_some(commit_at) => self.commit().await?,
                 () = self.index.commit_requested.notified() => {
-                    self.batch.is_wanted = true;
+                    self.batch.is_commit_requested = true;
                     self.release_at = Some(Instant::now() + RELEASE_AFTER);
                 }
                 () = self.index.damaged.notified() => return Err(unavailable("a query found the index damaged")),
-                () = at(purge_at), if !is_purging => {
+                () = sleep_until_some(purge_at), if !is_purging => {
                     self.commit().await?;
                     self.next_purge_at_ms = None;
                     self.purge = Some(self.writer.purge().await?);
                 }
-                Some(result) = OptionFuture::from(self.purge.as_mut()) => self.purged(result).await?,
-                () = at(self.release_at), if !is_purging => {
-                    (self.release_at, self.batch.is_wanted) = (None, false);
+                Some(result) = OptionFuture::from(self.purge.as_mut()) => self.finish_purge(result).await?,
+                () = sleep_until_some(self.release_at), if !is_purging => {
+                    (self.release_at, self.batch.is_commit_requested) = (None, false);
                     self.writer.release().await?;
                 }
             }
@@ -141,16 +141,18 @@ impl Indexer {
             return Some(self.committed_at);
         }
         let since = self.progress.borrow().pending_since?;
-        let soon = self.committed_at + COMMIT_INTERVAL_MIN;
-        Some(if self.batch.is_wanted { soon } else { since + COMMIT_AFTER })
+        let earliest = self.committed_at + COMMIT_INTERVAL_MIN;
+        Some(if self.batch.is_commit_requested { earliest } else { since + COMMIT_AFTER })
     }
 
     fn purge_at(&self) -> Option<Instant> {
-        let left_ms = self.checkpoint.purge_at_ms?.checked_sub(unix_ms());
-        Some(left_ms.map_or(self.committed_at, |ms| Instant::now() + Duration::from_millis(ms)))
+        let remaining_ms = self.checkpoint.purge_at_ms?.checked_sub(unix_ms());
+        Some(
+            remaining_ms.map_or(self.committed_at, |ms| Instant::now() + Duration::from_millis(ms)),
+        )
     }
 
-    fn take(&mut self, step: Step) {
+    fn add_to_batch(&mut self, step: Step) {
         let now_ms = unix_ms();
         self.checkpoint.advance(step.shard, step.cursor, step.ts_ms);
         if step.requests_rebuild {
@@ -199,7 +201,7 @@ impl Indexer {
         Ok(())
     }
 
-    async fn purged(&mut self, result: Result<(), EngineError>) -> Result<(), EngineError> {
+    async fn finish_purge(&mut self, result: Result<(), EngineError>) -> Result<(), EngineError> {
         self.purge = None;
         self.checkpoint.purge_at_ms = self.next_purge_at_ms;
         let zone = self.feed.zone_name.to_string();
@@ -215,7 +217,7 @@ impl Indexer {
     }
 }
 
-async fn at(deadline: Option<Instant>) {
+async fn sleep_until_some(deadline: Option<Instant>) {
     match deadline {
         Some(deadline) => sleep_until(deadline).await,
         None => pending().await,
@@ -230,9 +232,9 @@ async fn catch_up(
     progress: watch::Sender<Progress>,
 ) -> Result<(), EngineError> {
     loop {
-        let begun = Instant::now();
-        join_all(feed.shards.iter().map(|shard| reach_end(&feed, &index, *shard))).await;
-        if begun.elapsed() < LAG_MAX {
+        let started = Instant::now();
+        join_all(feed.shards.iter().map(|shard| wait_for_log_end(&feed, &index, *shard))).await;
+        if started.elapsed() < LAG_MAX {
             break;
         }
     }
@@ -245,7 +247,7 @@ async fn catch_up(
 
 /// Waits until the index has read everything that this region currently knows to be committed. A
 /// fork may lower that mark during the wait.
-async fn reach_end(feed: &Feed, index: &Index, shard: ShardId) {
+async fn wait_for_log_end(feed: &Feed, index: &Index, shard: ShardId) {
     let (store, mut end) = (feed.context.store.here(), Slot(u64::MAX));
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
     loop {

@@ -69,5 +69,5 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
         };
         zones.insert(zone.id, Zone::start(Feed::new(&context, &config, zone), engine));
     }
-    Ok(Service::new().handler(api::Api::new(context, config, zones)))
+    Ok(Service::new().handler(api::Api { context, config, zones }))
 }

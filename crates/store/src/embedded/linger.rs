@@ -13,27 +13,28 @@ const WAIT_MIN: Duration = Duration::from_micros(40);
 
 #[derive(Debug)]
 pub(super) struct Linger {
-    longest: Duration,
+    wait_max: Duration,
     /// Moving average of the duration of a synced commit.
-    sync: Duration,
+    sync_average: Duration,
+    /// Number of waiters that the last batch woke.
     woken: usize,
 }
 
 impl Linger {
-    pub(super) fn new(longest: Duration) -> Self {
-        Self { longest, sync: Duration::ZERO, woken: 0 }
+    pub(super) fn new(wait_max: Duration) -> Self {
+        Self { wait_max, sync_average: Duration::ZERO, woken: 0 }
     }
 
-    /// Returns the deadline for a batch that was started at `begun` and holds `waiting` writes, or
+    /// Returns the deadline for a batch that began at `started` and holds `waiting` writes, or
     /// `None` to commit now.
-    pub(super) fn until(&self, begun: Instant, waiting: usize) -> Option<Instant> {
-        let budget = self.longest.min(self.sync / 4);
-        (waiting < self.woken && budget >= WAIT_MIN).then(|| begun + budget)
+    pub(super) fn until(&self, started: Instant, waiting: usize) -> Option<Instant> {
+        let budget = self.wait_max.min(self.sync_average / 4);
+        (waiting < self.woken && budget >= WAIT_MIN).then(|| started + budget)
     }
 
     /// Records the duration of a synced commit and the number of waiters it woke.
     pub(super) fn learn(&mut self, took: Duration, woken: usize) {
-        self.sync = (self.sync * 7 + took) / 8;
+        self.sync_average = (self.sync_average * 7 + took) / 8;
         self.woken = woken;
     }
 }

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use conversation::shard::{Cas, CoreLease, Lease};
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
@@ -75,9 +76,11 @@ impl RowKey {
 }
 
 /// The content of a conditionally written row.
-pub(super) trait ConditionalRow: Serialize + Sized + Send {
+pub(super) trait ConditionalRow: Serialize + DeserializeOwned + Send {
     /// Decodes the row. Returns `None` if this version cannot read it.
-    fn decode(bytes: &[u8]) -> Option<Self>;
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        postcard::from_bytes(bytes).ok()
+    }
 }
 
 impl ConditionalRow for Lease {
@@ -90,17 +93,9 @@ impl ConditionalRow for Lease {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FailedOver(pub(super) bool);
 
-impl ConditionalRow for FailedOver {
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes).ok()
-    }
-}
+impl ConditionalRow for FailedOver {}
 
-impl ConditionalRow for CoreLease {
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes).ok()
-    }
-}
+impl ConditionalRow for CoreLease {}
 
 /// The per-row locks, shared by all regions in the process.
 #[derive(Debug)]

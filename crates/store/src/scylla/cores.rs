@@ -59,10 +59,7 @@ impl Handle {
         else {
             return Ok(None);
         };
-        let corrupt = || StoreError::Corrupt {
-            region: self.scylla.options.region,
-            what: "a core lease row is malformed".to_owned(),
-        };
+        let corrupt = || self.corrupt("a core lease row is malformed".to_owned());
         Ok(Some(CoreLease {
             node: node.parse().map_err(|_| corrupt())?,
             incarnation: Nonce(incarnation.as_u128()),

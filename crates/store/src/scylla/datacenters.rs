@@ -36,10 +36,10 @@ pub(super) fn of(state: &ClusterState) -> Datacenters {
 }
 
 /// Returns an issue if the configuration names a datacenter that the cluster does not have.
-pub(super) fn unknown(options: &ScyllaOptions, there: &Datacenters) -> Option<SchemaIssue> {
-    let mut named = options.datacenters.iter().map(|(_, name)| name);
-    let unknown = named.find(|name| !there.is_empty() && !there.contains_key(*name))?;
-    let known: Vec<_> = there.keys().map(String::as_str).collect();
+pub(super) fn unknown(options: &ScyllaOptions, actual: &Datacenters) -> Option<SchemaIssue> {
+    let mut configured = options.datacenters.iter().map(|(_, name)| name);
+    let unknown = configured.find(|name| !actual.is_empty() && !actual.contains_key(*name))?;
+    let known: Vec<_> = actual.keys().map(String::as_str).collect();
     Some(SchemaIssue {
         what: format!("the cluster has no datacenter {unknown}; it has {}", known.join(", ")),
         hint: "set [store] datacenters to the names that the cluster uses".to_owned(),
@@ -49,21 +49,21 @@ pub(super) fn unknown(options: &ScyllaOptions, there: &Datacenters) -> Option<Sc
 /// Returns an issue for each configured datacenter with fewer than `servers_min` servers.
 pub(super) fn too_small(
     options: &ScyllaOptions,
-    there: &Datacenters,
+    actual: &Datacenters,
     servers_min: usize,
 ) -> Vec<SchemaIssue> {
     let copies = options.copies;
-    let named =
-        there.iter().filter(|(name, _)| options.datacenters.iter().any(|(_, it)| it == *name));
-    let small = named.filter(|(_, servers)| servers.all < servers_min);
-    let wrong = small.map(|(name, servers)| SchemaIssue {
+    let configured =
+        actual.iter().filter(|(name, _)| options.datacenters.iter().any(|(_, it)| it == *name));
+    let small = configured.filter(|(_, servers)| servers.all < servers_min);
+    let issues = small.map(|(name, servers)| SchemaIssue {
         what: format!(
             "[store] copies = {copies} exceeds the number of servers in datacenter {name} ({})",
             servers.all
         ),
         hint: format!("set copies = {}, or add servers", servers.all),
     });
-    wrong.collect()
+    issues.collect()
 }
 
 /// Returns, for each zone and durability that is configured with redundancy, whether writes would
@@ -71,10 +71,10 @@ pub(super) fn too_small(
 /// multi-region conversations, and of one server for single-region conversations.
 pub(super) fn redundancy(
     options: &ScyllaOptions,
-    there: &Datacenters,
+    actual: &Datacenters,
 ) -> Vec<(ZoneId, Durability, bool)> {
-    let down = |name: &str| there.get(name).map_or(0, |servers| servers.all - servers.up);
-    let own = options.datacenter(options.region).map_or(0, down);
+    let down = |name: &str| actual.get(name).map_or(0, |servers| servers.all - servers.up);
+    let local_down = options.datacenter(options.region).map_or(0, down);
     let mut redundancy = Vec::new();
     for (zone, regions) in &options.zones {
         if !regions.contains(&options.region) {
@@ -87,7 +87,11 @@ pub(super) fn redundancy(
             redundancy.push((*zone, Durability::MultiRegion, survives));
         }
         if survives_server(options.copies, 0) {
-            redundancy.push((*zone, Durability::Region, survives_server(options.copies, own)));
+            redundancy.push((
+                *zone,
+                Durability::Region,
+                survives_server(options.copies, local_down),
+            ));
         }
     }
     redundancy
@@ -97,8 +101,8 @@ pub(super) fn redundancy(
 /// unreachable servers in each datacenter. The worst case is assumed: some row has a replica on
 /// each of those servers.
 fn survives_datacenter(copies: usize, down: &[usize]) -> bool {
-    let left = down.iter().map(|down| copies.saturating_sub(*down));
-    let (all, largest) = (left.clone().sum::<usize>(), left.max().unwrap_or_default());
+    let remaining = down.iter().map(|down| copies.saturating_sub(*down));
+    let (all, largest) = (remaining.clone().sum::<usize>(), remaining.max().unwrap_or_default());
     all - largest > copies * down.len() / 2
 }
 
@@ -128,32 +132,35 @@ mod tests {
         let mut options = options(1);
         assert_eq!(unknown(&options, &cluster(1, [1, 1, 1])), None);
         options.datacenters[1].1 = "dc9".to_owned();
-        let wrong = unknown(&options, &cluster(1, [1, 1, 1])).unwrap();
-        assert_eq!(wrong.what, "the cluster has no datacenter dc9; it has dc1, dc2, dc3");
+        let issue = unknown(&options, &cluster(1, [1, 1, 1])).unwrap();
+        assert_eq!(issue.what, "the cluster has no datacenter dc9; it has dc1, dc2, dc3");
         assert_eq!(unknown(&options, &Datacenters::new()), None, "no cluster metadata yet");
     }
 
     #[test]
     fn more_copies_than_servers_are_reported_with_a_valid_number() {
         assert_eq!(too_small(&options(3), &cluster(3, [3, 3, 0]), 3), []);
-        let wrong = too_small(&options(3), &cluster(1, [1, 1, 1]), 3);
-        assert_eq!(wrong.len(), 3);
-        assert!(wrong[0].hint.starts_with("set copies = 1,"), "{wrong:?}");
+        let issues = too_small(&options(3), &cluster(1, [1, 1, 1]), 3);
+        assert_eq!(issues.len(), 3);
+        assert!(issues[0].hint.starts_with("set copies = 1,"), "{issues:?}");
     }
 
     #[test]
     fn redundancy_is_lost_when_the_next_failure_stops_acknowledgements() {
-        let kept = |copies, all, up| {
+        let redundant = |copies, all, up| {
             let found = redundancy(&options(copies), &cluster(all, up));
-            found.into_iter().map(|(_, durability, kept)| (durability, kept)).collect::<Vec<_>>()
+            found
+                .into_iter()
+                .map(|(_, durability, redundant)| (durability, redundant))
+                .collect::<Vec<_>>()
         };
         use Durability::{MultiRegion, Region};
         // With one replica per datacenter, single-region shards have no redundancy to report.
-        assert_eq!(kept(1, 1, [1, 1, 1]), [(MultiRegion, true)]);
-        assert_eq!(kept(1, 1, [1, 0, 1]), [(MultiRegion, false)]);
-        assert_eq!(kept(3, 3, [3, 3, 3]), [(MultiRegion, true), (Region, true)]);
-        assert_eq!(kept(3, 3, [2, 3, 3]), [(MultiRegion, true), (Region, false)]);
-        assert_eq!(kept(3, 3, [3, 2, 2]), [(MultiRegion, false), (Region, true)]);
-        assert_eq!(kept(3, 3, [3, 0, 3]), [(MultiRegion, false), (Region, true)]);
+        assert_eq!(redundant(1, 1, [1, 1, 1]), [(MultiRegion, true)]);
+        assert_eq!(redundant(1, 1, [1, 0, 1]), [(MultiRegion, false)]);
+        assert_eq!(redundant(3, 3, [3, 3, 3]), [(MultiRegion, true), (Region, true)]);
+        assert_eq!(redundant(3, 3, [2, 3, 3]), [(MultiRegion, true), (Region, false)]);
+        assert_eq!(redundant(3, 3, [3, 2, 2]), [(MultiRegion, false), (Region, true)]);
+        assert_eq!(redundant(3, 3, [3, 0, 3]), [(MultiRegion, false), (Region, true)]);
     }
 }

@@ -1,26 +1,25 @@
 //! Implements the store contract with CQL statements.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use conversation::log::LogRow;
-use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Lease, Nonce};
 use scylla::serialize::row::SerializeRow;
 use scylla::statement::bound::BoundStatement;
 use scylla::statement::prepared::PreparedStatement;
 use tokio::try_join;
 use wire::limits::SLOTS_PER_CHUNK;
-use wire::{Durability, Epoch, NodeId, Position, RegionId, ShardId, Slot, ZoneId};
+use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
 use super::Scylla;
 use super::outages::ReplicaSet;
 use super::routing::{self, Routing};
 use super::stamp::write_time;
 use super::statements::Statements;
-use crate::contract::{CoreKey, Leases, Log, Mark, Marks, Store, StoreError};
+use crate::contract::{Log, Mark, Marks, Store, StoreError};
 use crate::rows::ROWS_MAX;
 
 /// Number of shards whose fences share a partition, so that they can be read together.
@@ -141,102 +140,6 @@ impl Handle {
             frame: Bytes::copy_from_slice(&frame),
         };
         Ok(found.into_iter().map(row).collect())
-    }
-}
-
-#[async_trait]
-impl Leases for Handle {
-    async fn lease(&self, shard: ShardId) -> Result<Lease, StoreError> {
-        self.serial_lease(shard).await
-    }
-
-    async fn claim(
-        &self,
-        shard: ShardId,
-        observed: Epoch,
-        owner: &NodeId,
-        nonce: Nonce,
-        fence_mode: FenceMode,
-    ) -> Result<Cas, StoreError> {
-        self.claim_lease(shard, observed, owner, nonce, fence_mode).await
-    }
-
-    async fn seal(
-        &self,
-        shard: ShardId,
-        epoch: Epoch,
-        nonce: Nonce,
-        start: Slot,
-    ) -> Result<Cas, StoreError> {
-        self.seal_lease(shard, epoch, nonce, start).await
-    }
-
-    async fn release(
-        &self,
-        shard: ShardId,
-        epoch: Epoch,
-        nonce: Nonce,
-        end: Slot,
-    ) -> Result<Cas, StoreError> {
-        self.release_lease(shard, epoch, nonce, end).await
-    }
-
-    async fn close_fork(
-        &self,
-        shard: ShardId,
-        epoch: Epoch,
-        nonce: Nonce,
-        fork: Epoch,
-    ) -> Result<Cas, StoreError> {
-        self.close_lease(shard, epoch, nonce, fork).await
-    }
-
-    async fn core_leases(
-        &self,
-        zone: ZoneId,
-        region: RegionId,
-    ) -> Result<Vec<CoreLease>, StoreError> {
-        self.serial_cores(zone, region).await
-    }
-
-    async fn core_lease(&self, of: CoreKey) -> Result<Option<CoreLease>, StoreError> {
-        self.serial_core(of).await
-    }
-
-    async fn register_core(
-        &self,
-        zone: ZoneId,
-        node: &NodeId,
-        incarnation: Nonce,
-    ) -> Result<Cas, StoreError> {
-        self.register(zone, node, incarnation).await
-    }
-
-    async fn renew_core(
-        &self,
-        zone: ZoneId,
-        node: &NodeId,
-        incarnation: Nonce,
-        beat: Beat,
-    ) -> Result<Cas, StoreError> {
-        self.renew(zone, node, incarnation, beat).await
-    }
-
-    async fn break_core(&self, of: CoreKey, beat: Beat) -> Result<Cas, StoreError> {
-        self.break_core_lease(of, beat).await
-    }
-
-    async fn failed_over(&self, zone: ZoneId) -> Result<BTreeSet<RegionId>, StoreError> {
-        self.serial_failed_over(zone).await
-    }
-
-    async fn set_failed_over(
-        &self,
-        zone: ZoneId,
-        region: RegionId,
-        failed_over: bool,
-    ) -> Result<Cas, StoreError> {
-        self.write_failed_over(zone, region, failed_over).await
     }
 }
 

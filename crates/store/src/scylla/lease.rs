@@ -5,10 +5,11 @@
 //! finds it applied or ensures that it never will be. Only then is the write retried. Only the
 //! `[applied]` column of a result is read, because the other columns depend on the server.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use conversation::shard::{Acting, Cas, FenceMode, Fork, Lease, Nonce, Starts};
+use async_trait::async_trait;
+use conversation::shard::{Acting, Beat, Cas, CoreLease, FenceMode, Fork, Lease, Nonce, Starts};
 use futures_util::future::BoxFuture;
 use scylla::DeserializeRow;
 use scylla::errors::ExecutionError;
@@ -16,12 +17,12 @@ use scylla::statement::bound::BoundStatement;
 use scylla::value::{CqlValue, Row};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
-use wire::{Epoch, NodeId, RegionId, ShardId, Slot};
+use wire::{Epoch, NodeId, RegionId, ShardId, Slot, ZoneId};
 
 use super::call::{Failure, failure, unavailable};
 use super::handle::{Handle, shard_key};
 use super::routing::{self, Routing};
-use crate::contract::StoreError;
+use crate::contract::{CoreKey, Leases, StoreError};
 
 /// A conditional write that is still in doubt after this time fails with an unknown outcome.
 /// Contending claims may time out and restart several times.
@@ -45,64 +46,14 @@ pub(super) struct LeaseColumns {
     forks: Option<Vec<u8>>,
 }
 
-impl Handle {
-    pub(super) async fn serial_lease(&self, shard: ShardId) -> Result<Lease, StoreError> {
+#[async_trait]
+impl Leases for Handle {
+    async fn lease(&self, shard: ShardId) -> Result<Lease, StoreError> {
         let routing = self.conditional_routing(shard)?;
         retry_read(|| Box::pin(self.try_serial_lease(&routing, shard))).await
     }
 
-    async fn try_serial_lease(
-        &self,
-        routing: &Routing,
-        shard: ShardId,
-    ) -> Result<Lease, StoreError> {
-        let routing = self.serial(routing);
-        let statements = self.statements(shard.zone)?;
-        let found = self
-            .scylla
-            .row(&routing, self.bound(&statements.control.lease, &shard_key(shard))?)
-            .await?;
-        found.map_or(Ok(Lease::default()), |columns| self.lease_of(shard, columns))
-    }
-
-    /// Returns the routing for a serial read of the same replicas.
-    pub(super) fn serial(&self, routing: &Routing) -> Routing {
-        Routing { profile: self.scylla.profiles.serial.clone(), ..routing.clone() }
-    }
-
-    fn lease_of(&self, shard: ShardId, columns: LeaseColumns) -> Result<Lease, StoreError> {
-        let corrupt = || StoreError::Corrupt {
-            region: self.scylla.options.region,
-            what: format!("the lease row of {shard} is malformed"),
-        };
-        let number = |n: i64| u64::try_from(n).map_err(|_| corrupt());
-        let starts = columns.starts.unwrap_or_default().into_iter();
-        let starts = starts.map(|(epoch, slot)| Ok((Epoch(number(epoch)?), Slot(number(slot)?))));
-        let fence_mode = |code: Option<i8>| fence_mode(code).ok_or_else(corrupt);
-        let acting = columns.acting.map(|region| {
-            let region = RegionId(u16::try_from(region).map_err(|_| corrupt())?);
-            Ok::<_, StoreError>(Acting { region, fence_mode: fence_mode(columns.acting_mode)? })
-        });
-        let forks = columns
-            .forks
-            .map(|bytes| postcard::from_bytes::<Vec<Fork>>(&bytes).map_err(|_| corrupt()));
-        Ok(Lease {
-            epoch: Epoch(number(columns.epoch.ok_or_else(corrupt)?)?),
-            owner: columns.owner.map(|owner| owner.parse().map_err(|_| corrupt())).transpose()?,
-            nonce: Nonce(columns.nonce.ok_or_else(corrupt)?.as_u128()),
-            sealed: columns.sealed.unwrap_or(false),
-            starts: starts.collect::<Result<Starts, StoreError>>()?,
-            fence_mode: fence_mode(columns.fence_mode)?,
-            acting: acting.transpose()?,
-            released: columns
-                .released
-                .map(|end| Ok::<_, StoreError>(Slot(number(end)?)))
-                .transpose()?,
-            forks: forks.transpose()?.unwrap_or_default(),
-        })
-    }
-
-    pub(super) async fn claim_lease(
+    async fn claim(
         &self,
         shard: ShardId,
         observed: Epoch,
@@ -139,7 +90,7 @@ impl Handle {
         .await
     }
 
-    pub(super) async fn seal_lease(
+    async fn seal(
         &self,
         shard: ShardId,
         epoch: Epoch,
@@ -150,7 +101,7 @@ impl Handle {
         // The row cannot otherwise change between a claim and its seal, so the seal applies to the
         // row read here.
         let Some(sealed) =
-            self.serial_lease(shard).await?.sealed_at(shard.durability, epoch, nonce, start)
+            self.lease(shard).await?.sealed_at(shard.durability, epoch, nonce, start)
         else {
             return Ok(Cas::Refused);
         };
@@ -182,7 +133,7 @@ impl Handle {
         .await
     }
 
-    pub(super) async fn release_lease(
+    async fn release(
         &self,
         shard: ShardId,
         epoch: Epoch,
@@ -204,7 +155,7 @@ impl Handle {
         .await
     }
 
-    pub(super) async fn close_lease(
+    async fn close_fork(
         &self,
         shard: ShardId,
         epoch: Epoch,
@@ -212,7 +163,7 @@ impl Handle {
         fork: Epoch,
     ) -> Result<Cas, StoreError> {
         let statements = self.statements(shard.zone)?;
-        let before = self.serial_lease(shard).await?;
+        let before = self.lease(shard).await?;
         let Some(closed) = before.closed(epoch, nonce, fork) else { return Ok(Cas::Refused) };
         let blob = |forks: &[Fork]| {
             postcard::to_stdvec(forks).expect("plain data in memory always serializes")
@@ -233,6 +184,104 @@ impl Handle {
             }
         })
         .await
+    }
+
+    async fn core_leases(
+        &self,
+        zone: ZoneId,
+        region: RegionId,
+    ) -> Result<Vec<CoreLease>, StoreError> {
+        self.serial_cores(zone, region).await
+    }
+
+    async fn core_lease(&self, of: CoreKey) -> Result<Option<CoreLease>, StoreError> {
+        self.serial_core(of).await
+    }
+
+    async fn register_core(
+        &self,
+        zone: ZoneId,
+        node: &NodeId,
+        incarnation: Nonce,
+    ) -> Result<Cas, StoreError> {
+        self.register(zone, node, incarnation).await
+    }
+
+    async fn renew_core(
+        &self,
+        zone: ZoneId,
+        node: &NodeId,
+        incarnation: Nonce,
+        beat: Beat,
+    ) -> Result<Cas, StoreError> {
+        self.renew(zone, node, incarnation, beat).await
+    }
+
+    async fn break_core(&self, of: CoreKey, beat: Beat) -> Result<Cas, StoreError> {
+        self.break_core_lease(of, beat).await
+    }
+
+    async fn failed_over(&self, zone: ZoneId) -> Result<BTreeSet<RegionId>, StoreError> {
+        self.serial_failed_over(zone).await
+    }
+
+    async fn set_failed_over(
+        &self,
+        zone: ZoneId,
+        region: RegionId,
+        failed_over: bool,
+    ) -> Result<Cas, StoreError> {
+        self.write_failed_over(zone, region, failed_over).await
+    }
+}
+
+impl Handle {
+    async fn try_serial_lease(
+        &self,
+        routing: &Routing,
+        shard: ShardId,
+    ) -> Result<Lease, StoreError> {
+        let routing = self.serial(routing);
+        let statements = self.statements(shard.zone)?;
+        let found = self
+            .scylla
+            .row(&routing, self.bound(&statements.control.lease, &shard_key(shard))?)
+            .await?;
+        found.map_or(Ok(Lease::default()), |columns| self.lease_of(shard, columns))
+    }
+
+    /// Returns the routing for a serial read of the same replicas.
+    pub(super) fn serial(&self, routing: &Routing) -> Routing {
+        Routing { profile: self.scylla.profiles.serial.clone(), ..routing.clone() }
+    }
+
+    fn lease_of(&self, shard: ShardId, columns: LeaseColumns) -> Result<Lease, StoreError> {
+        let corrupt = || self.corrupt(format!("the lease row of {shard} is malformed"));
+        let number = |n: i64| u64::try_from(n).map_err(|_| corrupt());
+        let starts = columns.starts.unwrap_or_default().into_iter();
+        let starts = starts.map(|(epoch, slot)| Ok((Epoch(number(epoch)?), Slot(number(slot)?))));
+        let fence_mode = |code: Option<i8>| fence_mode(code).ok_or_else(corrupt);
+        let acting = columns.acting.map(|region| {
+            let region = RegionId(u16::try_from(region).map_err(|_| corrupt())?);
+            Ok::<_, StoreError>(Acting { region, fence_mode: fence_mode(columns.acting_mode)? })
+        });
+        let forks = columns
+            .forks
+            .map(|bytes| postcard::from_bytes::<Vec<Fork>>(&bytes).map_err(|_| corrupt()));
+        Ok(Lease {
+            epoch: Epoch(number(columns.epoch.ok_or_else(corrupt)?)?),
+            owner: columns.owner.map(|owner| owner.parse().map_err(|_| corrupt())).transpose()?,
+            nonce: Nonce(columns.nonce.ok_or_else(corrupt)?.as_u128()),
+            sealed: columns.sealed.unwrap_or(false),
+            starts: starts.collect::<Result<Starts, StoreError>>()?,
+            fence_mode: fence_mode(columns.fence_mode)?,
+            acting: acting.transpose()?,
+            released: columns
+                .released
+                .map(|end| Ok::<_, StoreError>(Slot(number(end)?)))
+                .transpose()?,
+            forks: forks.transpose()?.unwrap_or_default(),
+        })
     }
 
     async fn decide_lease(

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::oneshot;
@@ -96,32 +96,28 @@ impl Network {
         Self { zones, sync_all: options.sync_all, world: Mutex::new(world) }
     }
 
-    fn world(&self) -> MutexGuard<'_, World> {
-        self.world.lock()
-    }
-
     pub(super) fn set_fault_profile(&self, fault_profile: FaultProfile) {
-        self.world().fault_profile = fault_profile;
+        self.world.lock().fault_profile = fault_profile;
     }
 
     pub(super) fn set_cut(&self, from: RegionId, to: RegionId, cut: bool) {
         if cut {
-            self.world().cuts.insert((from, to))
+            self.world.lock().cuts.insert((from, to))
         } else {
-            self.world().cuts.remove(&(from, to))
+            self.world.lock().cuts.remove(&(from, to))
         };
     }
 
     pub(super) fn set_delay(&self, from: RegionId, to: RegionId, delay: Duration) {
-        self.world().delays.insert((from, to), delay);
+        self.world.lock().delays.insert((from, to), delay);
     }
 
     pub(super) fn set_replica_faults(&self, region: RegionId, faults: ReplicaFaults) {
-        self.world().replica_faults.insert(region, faults);
+        self.world.lock().replica_faults.insert(region, faults);
     }
 
     pub(super) fn crash(&self, region: RegionId, crash: Crash) {
-        let mut world = self.world();
+        let mut world = self.world.lock();
         let Some(unsynced) = world.up(region).map(|replica| replica.unsynced()) else { return };
         let kept = match crash {
             Crash::Process => unsynced,
@@ -133,13 +129,13 @@ impl Network {
     }
 
     pub(super) fn restart(&self, region: RegionId) {
-        if let Some(replica) = self.world().replicas.get_mut(&region) {
+        if let Some(replica) = self.world.lock().replicas.get_mut(&region) {
             replica.is_up = true;
         }
     }
 
     pub(super) fn repair(&self, region: RegionId) -> usize {
-        let mut world = self.world();
+        let mut world = self.world.lock();
         let mut taken = 0;
         for (&zone, regions) in self.zones.iter().filter(|(_, regions)| regions.contains(&region)) {
             for &other in regions.iter().filter(|&&other| other != region) {
@@ -151,7 +147,7 @@ impl Network {
     }
 
     pub(super) fn frames_at(&self, region: RegionId) -> Vec<Bytes> {
-        let world = self.world();
+        let world = self.world.lock();
         world
             .replicas
             .get(&region)
@@ -164,12 +160,13 @@ impl Network {
     /// Returns the log rows in this key range that are on disk in any region, including trimmed
     /// ones.
     pub(super) fn log_ever(&self, from: &[u8], to: &[u8]) -> BTreeMap<Bytes, Stored> {
-        let world = self.world();
+        let world = self.world.lock();
         world.replicas.values().flat_map(|replica| replica.log_ever(from, to)).collect()
     }
 
     pub(super) fn copies(&self, log_key: &Bytes) -> usize {
-        self.world()
+        self.world
+            .lock()
             .replicas
             .values()
             .filter(|replica| replica.has_synced(Table::Log, log_key))
@@ -177,23 +174,23 @@ impl Network {
     }
 
     pub(super) fn holds(&self, region: RegionId, needle: &[u8]) -> bool {
-        self.world().replicas.get(&region).is_some_and(|replica| replica.holds(needle))
+        self.world.lock().replicas.get(&region).is_some_and(|replica| replica.holds(needle))
     }
 
     /// Waits for the delivery of a message. Returns `None` if the message is lost.
     async fn travel(&self, from: RegionId, to: RegionId, extra: Duration) -> Option<()> {
-        let delay = self.world().passage(from, to)?;
+        let delay = self.world.lock().passage(from, to)?;
         sleep(delay + extra).await;
-        (!self.world().is_cut(from, to)).then_some(())
+        (!self.world.lock().is_cut(from, to)).then_some(())
     }
 
     /// Delivers a write and its confirmation. Returns `None` if the sender never receives a
     /// confirmation.
     async fn carry(&self, from: RegionId, to: RegionId, write: &Write) -> Option<()> {
-        let late = self.world().lateness(from, to)?;
+        let late = self.world.lock().lateness(from, to)?;
         self.travel(from, to, late).await?;
         let (incarnation, upto, takes) = {
-            let mut world = self.world();
+            let mut world = self.world.lock();
             let takes = world.fault_profile.sync.clone();
             let takes = world.draw(&takes);
             let takes =
@@ -204,7 +201,7 @@ impl Network {
         };
         if self.sync_all || matches!(write.sync, Sync::Disk(_)) {
             sleep(takes).await;
-            let mut world = self.world();
+            let mut world = self.world.lock();
             // Concurrent syncs may have covered some of these cells already. Syncing more cells is
             // harmless.
             world.up(to).filter(|replica| replica.incarnation == incarnation)?.sync(upto);
@@ -219,10 +216,10 @@ impl Network {
         to: RegionId,
         answer: impl FnOnce(&Replica) -> Result<T, ReplicaError> + Send,
     ) -> Result<T, ReplicaError> {
-        let statement_timeout = self.world().fault_profile.statement_timeout;
+        let statement_timeout = self.world.lock().fault_profile.statement_timeout;
         let work = async {
             self.travel(from, to, Duration::ZERO).await?;
-            let answer = answer(self.world().up(to)?);
+            let answer = answer(self.world.lock().up(to)?);
             self.travel(to, from, Duration::ZERO).await?;
             Some(answer)
         };
@@ -245,7 +242,7 @@ impl Replicas for Arc<Network> {
     }
 
     fn is_open(&self, region: RegionId) -> bool {
-        self.world().up(region).is_some()
+        self.world.lock().up(region).is_some()
     }
 
     fn is_reachable(&self, _from: RegionId, _to: RegionId) -> bool {
@@ -268,7 +265,7 @@ impl Replicas for Arc<Network> {
         write: &Arc<Write>,
     ) -> BoxFuture<'static, Result<(), ReplicaError>> {
         let (network, write) = (Arc::clone(self), Arc::clone(write));
-        let statement_timeout = self.world().fault_profile.statement_timeout;
+        let statement_timeout = self.world.lock().fault_profile.statement_timeout;
         let (confirm, confirmed) = oneshot::channel();
         tokio::spawn(async move {
             if network.carry(from, to, &write).await.is_some() {

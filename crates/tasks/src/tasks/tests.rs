@@ -28,7 +28,7 @@ async fn a_task_that_ignores_the_stop_signal_is_dropped_at_the_deadline() {
     let tasks = Tasks::new("test");
     let held = Arc::new(());
     let alive = Arc::downgrade(&held);
-    tasks.spawn("deaf", async move {
+    tasks.spawn("ignores_stop", async move {
         let _held = held;
         std::future::pending::<()>().await;
     });
@@ -69,7 +69,7 @@ async fn spawn_until_stop_drops_its_task_immediately_while_others_may_finish() {
     let tasks = Tasks::new("test");
     let held = Arc::new(());
     let alive = Arc::downgrade(&held);
-    tasks.spawn_until_stop("deaf", async move {
+    tasks.spawn_until_stop("ignores_stop", async move {
         let _held = held;
         std::future::pending::<()>().await;
     });
@@ -119,7 +119,7 @@ fn the_supervised_future_stores_the_task_only_once() {
         tokio::task::yield_now().await;
         std::hint::black_box(&bytes);
     };
-    let held = size_of_val(&task);
+    let task_bytes = size_of_val(&task);
     let tasks = Tasks::new("test");
     let supervised = Supervised {
         ended: tasks.0.kill.clone().cancelled_owned(),
@@ -129,5 +129,9 @@ fn the_supervised_future_stores_the_task_only_once() {
         tasks: tasks.clone(),
         task: AssertUnwindSafe(task).catch_unwind(),
     };
-    assert!(size_of_val(&supervised) < held + 256, "{} of {held}", size_of_val(&supervised));
+    assert!(
+        size_of_val(&supervised) < task_bytes + 256,
+        "{} of {task_bytes}",
+        size_of_val(&supervised)
+    );
 }

@@ -4,21 +4,17 @@ use client::Http;
 use client::http::Hook;
 use wire::ConversationId;
 
-use super::{Controller, Outcome};
+use super::Controller;
 use crate::input::Hooks;
 use crate::profile::Notice;
 
 impl Controller {
     pub(super) fn hooks(&mut self, command: Hooks) {
-        self.here(|controller, id| {
-            controller.spawn_request(move |http| async move {
-                Outcome::Notice(run(&http, id, command).await)
-            });
-        });
+        self.here(|controller, id| controller.spawn_notice(|http| run(http, id, command)));
     }
 }
 
-async fn run(http: &Http, id: ConversationId, command: Hooks) -> Notice {
+async fn run(http: Http, id: ConversationId, command: Hooks) -> Notice {
     Ok(match command {
         Hooks::List => match &http.hooks(id).await?[..] {
             [] => "this room has no webhooks; use /hooks add NAME to create one".to_owned(),

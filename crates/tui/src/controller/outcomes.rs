@@ -54,8 +54,8 @@ impl Controller {
                 self.opening -= 1;
                 match opened {
                     Ok(group) => {
-                        let n = self.model.upsert(&group);
-                        self.go(n);
+                        let index = self.model.upsert(&group);
+                        self.go(index);
                     }
                     Err(error) => {
                         // Later input must not go to the previous room.
@@ -66,9 +66,9 @@ impl Controller {
             }
             Outcome::Named(Ok(group)) => drop(self.model.upsert(&group)),
             Outcome::Joined(Ok(group)) => {
-                let n = self.model.upsert(&group);
-                let title = self.model.rooms[n].title.clone();
-                self.model.aside(format!("you joined {title}; open it with /switch {}", n + 1));
+                let index = self.model.upsert(&group);
+                let title = self.model.rooms[index].title.clone();
+                self.model.aside(format!("you joined {title}; open it with /switch {}", index + 1));
             }
             Outcome::Named(Err(_)) | Outcome::Joined(Err(_)) => {}
             // The added and removed members are reported when the event arrives.

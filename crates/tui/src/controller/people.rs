@@ -11,30 +11,17 @@ impl Controller {
     /// Runs a command for profiles, blocking, presence or the user's personal room settings.
     pub(super) fn people_command(&mut self, input: Input) {
         match input {
-            Input::Name(name) => self
-                .spawn_request(|http| async { Outcome::Notice(profile::name(http, name).await) }),
-            Input::Whois(user) => {
-                self.spawn_request(|http| async {
-                    Outcome::Notice(profile::whois(http, user).await)
-                });
+            Input::Name(name) => self.spawn_notice(|http| profile::name(http, name)),
+            Input::Whois(user) => self.spawn_notice(|http| profile::whois(http, user)),
+            Input::Find(begins) => self.spawn_notice(|http| profile::find(http, begins)),
+            Input::Block { user, blocked } => {
+                self.spawn_notice(|http| profile::block(http, user, blocked))
             }
-            Input::Find(begins) => {
-                self.spawn_request(|http| async {
-                    Outcome::Notice(profile::find(http, begins).await)
-                });
-            }
-            Input::Block { user, blocked } => self.spawn_request(move |http| async move {
-                Outcome::Notice(profile::block(http, user, blocked).await)
-            }),
             Input::Top(pinned) => self.here(|controller, id| {
-                controller.spawn_request(move |http| async move {
-                    Outcome::Notice(profile::pin(http, id, pinned).await)
-                });
+                controller.spawn_notice(|http| profile::pin(http, id, pinned))
             }),
             Input::Mute(muted) => self.here(|controller, id| {
-                controller.spawn_request(move |http| async move {
-                    Outcome::Notice(profile::mute(http, id, muted).await)
-                });
+                controller.spawn_notice(|http| profile::mute(http, id, muted))
             }),
             Input::Presence(choice) => {
                 self.client.set_presence(choice);

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use wire::{TenantId, UserId};
 
@@ -43,13 +43,9 @@ impl Default for RegionalRates {
 }
 
 impl RegionalRates {
-    fn accounts(&self) -> MutexGuard<'_, HashMap<Key, Account>> {
-        self.accounts.lock()
-    }
-
     pub(crate) fn set_alone(&self, is_alone: bool) {
         if self.is_alone.swap(is_alone, Ordering::Relaxed) != is_alone {
-            self.accounts().clear();
+            self.accounts.lock().clear();
         }
     }
 
@@ -68,7 +64,7 @@ impl RegionalRates {
             return Ok(());
         }
         let key = (tenant.clone(), user.cloned(), kind);
-        let mut accounts = self.accounts();
+        let mut accounts = self.accounts.lock();
         if accounts.len() >= ACCOUNTS_MAX && !accounts.contains_key(&key) {
             return Ok(());
         }
@@ -86,7 +82,7 @@ impl RegionalRates {
     /// Takes the usage to report, and evicts the accounts that are not blocked.
     pub(crate) fn taken(&self) -> Vec<Usage> {
         let now = Instant::now();
-        let mut accounts = self.accounts();
+        let mut accounts = self.accounts.lock();
         let taken = accounts.iter_mut().filter(|(_, account)| account.taken > 0);
         let taken = taken.map(|(key, account)| Usage {
             key: key.clone(),
@@ -101,7 +97,7 @@ impl RegionalRates {
     pub(crate) fn refuse(&self, key: Key, wait: Duration) {
         if !wait.is_zero() {
             let until = Instant::now() + wait;
-            self.accounts().entry(key).or_default().refused_until = Some(until);
+            self.accounts.lock().entry(key).or_default().refused_until = Some(until);
         }
     }
 }

@@ -106,12 +106,12 @@ async fn upgraded(
     match into_stream(upgraded) {
         Ok((stream, early)) => {
             let socket = Socket::new(stream.with_permit(address), early);
-            tasks.spawn("session", super::run(shared, session, socket, starting));
+            tasks.spawn_unboxed("session", super::run(shared, session, socket, starting));
         }
         // A connection of unknown type works too, through one more layer.
         Err(upgraded) => {
             let socket = Socket::new(TokioIo::new(upgraded), Bytes::new());
-            tasks.spawn("session", super::run(shared, session, socket, starting));
+            tasks.spawn_unboxed("session", super::run(shared, session, socket, starting));
         }
     }
 }

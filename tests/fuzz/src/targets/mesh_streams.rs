@@ -8,11 +8,11 @@ use crate::{joined, parts};
 const LIMIT: usize = 64;
 
 fuzz!(seeds(), |input| {
-    let arrived: Vec<&[u8]> = parts(input).collect();
-    let (found, readable) = frames(arrived.iter().copied(), LIMIT);
+    let chunks: Vec<&[u8]> = parts(input).collect();
+    let (found, readable) = frames(chunks.iter().copied(), LIMIT);
     assert!(found.iter().all(|frame| frame.len() <= LIMIT));
     // The frames must not depend on how the stream is split.
-    assert_eq!(frames([&arrived.concat()[..]], LIMIT), (found, readable));
+    assert_eq!(frames([&chunks.concat()[..]], LIMIT), (found, readable));
 });
 
 fn seeds() -> [Vec<u8>; 2] {

@@ -11,9 +11,9 @@ fuzz!(documented(), |input| {
     let Ok((envelope, event)) = event::parse(text) else { return };
     let Envelope { id, kind, conversation_id, client_msg_id, re, payload: () } = envelope.clone();
     let payload = payload(&event);
-    let printed = Envelope { id, kind, conversation_id, client_msg_id, re, payload }.to_json();
+    let serialized = Envelope { id, kind, conversation_id, client_msg_id, re, payload }.to_json();
     assert_eq!(
-        event::parse(&printed).expect("a serialized event can be parsed again"),
+        event::parse(&serialized).expect("a serialized event can be parsed again"),
         (envelope, event)
     );
 });

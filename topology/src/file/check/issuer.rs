@@ -14,12 +14,12 @@ const RESERVED: [&str; 2] = ["hearth-dev", "hearth-mesh"];
 pub(super) fn of_tenant(
     tenant: &str,
     issuer: Option<Text>,
-    given_keys: sections::Keys,
+    key_section: sections::Keys,
     client: sections::PublicClient,
     errors: &Diagnostics,
 ) -> Option<IdentityProvider> {
     let client = public_client(client, tenant, issuer.is_some(), errors);
-    match (issuer, keys(given_keys, errors)) {
+    match (issuer, keys(key_section, errors)) {
         (Some(issuer), Some(keys)) => {
             check_not_reserved(&issuer, errors);
             return Some(IdentityProvider {
@@ -61,8 +61,8 @@ pub(super) fn add(raw: sections::Issuer, tenants: &mut [Tenant], errors: &Diagno
         client: public_client(raw.client, raw.name.as_ref().unwrap_or(tenant), true, errors),
     };
     for other in &*tenants {
-        let mut same = other.providers.iter().filter(|it| it.issuer == provider.issuer);
-        if same.any(|it| !are_disjoint(&it.require, &provider.require)) {
+        let mut same_issuer = other.providers.iter().filter(|it| it.issuer == provider.issuer);
+        if same_issuer.any(|it| !are_disjoint(&it.require, &provider.require)) {
             let problem = format!(
                 "these tokens cannot be distinguished from those of tenant \"{}\"",
                 other.id
@@ -73,9 +73,9 @@ pub(super) fn add(raw: sections::Issuer, tenants: &mut [Tenant], errors: &Diagno
     }
     let names: Vec<String> = tenants.iter().map(|tenant| tenant.id.to_string()).collect();
     match names.iter().position(|name| *name == tenant.value) {
-        Some(at) => {
-            check_prefix(&provider, &tenants[at], url.line, errors);
-            tenants[at].providers.push(provider);
+        Some(index) => {
+            check_prefix(&provider, &tenants[index], url.line, errors);
+            tenants[index].providers.push(provider);
         }
         None => unknown_name("tenant", tenant, names.iter(), errors),
     }
@@ -84,10 +84,11 @@ pub(super) fn add(raw: sections::Issuer, tenants: &mut [Tenant], errors: &Diagno
 /// Rejects overlapping user prefixes. Providers with equal prefixes share their users on purpose,
 /// but different prefixes must keep the users apart.
 fn check_prefix(provider: &IdentityProvider, tenant: &Tenant, line: usize, errors: &Diagnostics) {
-    let own = &provider.user_prefix;
-    let overlaps = |it: &&String| *it != own && (it.starts_with(own) || own.starts_with(*it));
+    let prefix = &provider.user_prefix;
+    let overlaps =
+        |it: &&String| *it != prefix && (it.starts_with(prefix) || prefix.starts_with(*it));
     if let Some(other) = tenant.providers.iter().map(|it| &it.user_prefix).find(overlaps) {
-        let problem = format!("the user prefixes {own:?} and {other:?} of one tenant overlap");
+        let problem = format!("the user prefixes {prefix:?} and {other:?} of one tenant overlap");
         errors.add(
             line,
             problem,
@@ -148,24 +149,26 @@ fn recipient(raw: &sections::Issuer, line: usize, errors: &Diagnostics) -> Claim
     claims
 }
 
-fn keys(given: sections::Keys, errors: &Diagnostics) -> Option<Located<Jwks>> {
-    if let (Some(_), Some(jwks)) = (&given.jwks_file, &given.jwks) {
+fn keys(section: sections::Keys, errors: &Diagnostics) -> Option<Located<Jwks>> {
+    if let (Some(_), Some(jwks)) = (&section.jwks_file, &section.jwks) {
         let hint = "remove one of them";
         errors.add(jwks.line, "both jwks_file and jwks are set", hint);
     }
-    let file = given
+    let file = section
         .jwks_file
         .map(|Located { value, line }| Located { value: Jwks::File(value.into()), line });
-    file.or(given.jwks.map(|Located { value, line }| Located { value: Jwks::Inline(value), line }))
+    file.or(section
+        .jwks
+        .map(|Located { value, line }| Located { value: Jwks::Inline(value), line }))
 }
 
 fn public_client(
-    given: sections::PublicClient,
+    section: sections::PublicClient,
     name: &str,
     has_issuer: bool,
     errors: &Diagnostics,
 ) -> Option<PublicClient> {
-    let sections::PublicClient { client_id, scopes, resource } = given;
+    let sections::PublicClient { client_id, scopes, resource } = section;
     let line = client_id.as_ref().or(scopes.as_ref()).or(resource.as_ref())?.line;
     let Some(client_id) = client_id.filter(|_| has_issuer) else {
         errors.add(line, "incomplete sign-in settings", "set both issuer and client_id");

@@ -18,7 +18,7 @@ pub(super) struct Liveness {
     last_received: Instant,
     last_sent: Instant,
     /// The time since which a response has been outstanding.
-    owed_since: Option<Instant>,
+    awaiting_since: Option<Instant>,
     /// The time since which messages have been pending without any acknowledgement.
     stalled_since: Option<Instant>,
 }
@@ -39,7 +39,7 @@ impl Liveness {
             stall_max: stall_max * 2u32.pow(stalls.min(STALL_DOUBLINGS)),
             last_received: now,
             last_sent: now,
-            owed_since: None,
+            awaiting_since: None,
             stalled_since: None,
         }
     }
@@ -53,8 +53,13 @@ impl Liveness {
     }
 
     /// Records whether a response is outstanding and whether any messages are unacknowledged.
-    pub(super) fn waits(&mut self, owed: bool, unacknowledged: bool, now: Instant) {
-        self.owed_since = owed.then(|| self.owed_since.unwrap_or(now));
+    pub(super) fn set_outstanding(
+        &mut self,
+        is_awaiting_response: bool,
+        unacknowledged: bool,
+        now: Instant,
+    ) {
+        self.awaiting_since = is_awaiting_response.then(|| self.awaiting_since.unwrap_or(now));
         self.stalled_since = unacknowledged.then(|| self.stalled_since.unwrap_or(now));
     }
 
@@ -66,14 +71,18 @@ impl Liveness {
 
     /// Returns how long the edge may currently be silent.
     pub(super) fn silence_timeout(&self) -> Duration {
-        let usual = self.heartbeat * 2;
-        if self.owed_since.is_some() { usual.min(self.silence_max) } else { usual }
+        let idle_timeout = self.heartbeat * 2;
+        if self.awaiting_since.is_some() {
+            idle_timeout.min(self.silence_max)
+        } else {
+            idle_timeout
+        }
     }
 
     /// Returns the start of the current silence: the last received frame or, if later, the time at
     /// which a response became outstanding.
     fn silent_since(&self) -> Instant {
-        self.owed_since.map_or(self.last_received, |since| since.max(self.last_received))
+        self.awaiting_since.map_or(self.last_received, |since| since.max(self.last_received))
     }
 
     /// Returns when to send the next ping: after a heartbeat interval without sending, or halfway
@@ -95,8 +104,8 @@ impl Liveness {
 
     /// Returns the earliest of the ping, silence and stall deadlines.
     pub(super) fn wakes_at(&self) -> Instant {
-        let fixed = self.ping_at().min(self.lost_at());
-        self.stalled_at().map_or(fixed, |stalled| stalled.min(fixed))
+        let ping_or_timeout = self.ping_at().min(self.lost_at());
+        self.stalled_at().map_or(ping_or_timeout, |stalled| stalled.min(ping_or_timeout))
     }
 }
 
@@ -104,35 +113,35 @@ impl Liveness {
 mod tests {
     use super::*;
 
-    const S: Duration = Duration::from_secs(1);
+    const SECOND: Duration = Duration::from_secs(1);
 
     fn liveness(now: Instant, stalls: u32) -> Liveness {
-        Liveness::new(10 * S, 4 * S, 3 * S, stalls, now)
+        Liveness::new(10 * SECOND, 4 * SECOND, 3 * SECOND, stalls, now)
     }
 
     #[test]
     fn an_idle_edge_is_pinged_every_heartbeat_and_times_out_after_two() {
         let start = Instant::now();
         let mut edge = liveness(start, 0);
-        assert_eq!((edge.ping_at(), edge.lost_at()), (start + 10 * S, start + 20 * S));
-        edge.sent(start + 10 * S);
-        edge.record_received(start + 11 * S);
-        assert_eq!((edge.ping_at(), edge.lost_at()), (start + 20 * S, start + 31 * S));
+        assert_eq!((edge.ping_at(), edge.lost_at()), (start + 10 * SECOND, start + 20 * SECOND));
+        edge.sent(start + 10 * SECOND);
+        edge.record_received(start + 11 * SECOND);
+        assert_eq!((edge.ping_at(), edge.lost_at()), (start + 20 * SECOND, start + 31 * SECOND));
     }
 
     #[test]
     fn an_edge_times_out_sooner_while_a_response_is_outstanding() {
         let start = Instant::now();
         let mut edge = liveness(start, 0);
-        edge.sent(start + S);
-        edge.waits(true, false, start + S);
-        assert_eq!((edge.ping_at(), edge.lost_at()), (start + 3 * S, start + 5 * S));
-        edge.waits(true, false, start + 2 * S);
-        assert_eq!(edge.lost_at(), start + 5 * S, "the timeout runs from the first request");
-        edge.record_received(start + 4 * S);
-        assert_eq!(edge.lost_at(), start + 8 * S);
-        edge.waits(false, false, start + 4 * S);
-        assert_eq!(edge.lost_at(), start + 24 * S);
+        edge.sent(start + SECOND);
+        edge.set_outstanding(true, false, start + SECOND);
+        assert_eq!((edge.ping_at(), edge.lost_at()), (start + 3 * SECOND, start + 5 * SECOND));
+        edge.set_outstanding(true, false, start + 2 * SECOND);
+        assert_eq!(edge.lost_at(), start + 5 * SECOND, "the timeout runs from the first request");
+        edge.record_received(start + 4 * SECOND);
+        assert_eq!(edge.lost_at(), start + 8 * SECOND);
+        edge.set_outstanding(false, false, start + 4 * SECOND);
+        assert_eq!(edge.lost_at(), start + 24 * SECOND);
     }
 
     #[test]
@@ -140,16 +149,16 @@ mod tests {
         let start = Instant::now();
         let mut edge = liveness(start, 0);
         assert_eq!(edge.stalled_at(), None);
-        edge.waits(false, true, start);
-        edge.waits(false, true, start + S);
-        assert_eq!(edge.stalled_at(), Some(start + 3 * S));
-        assert_eq!(edge.wakes_at(), start + 3 * S);
-        edge.acknowledged(3 * S);
+        edge.set_outstanding(false, true, start);
+        edge.set_outstanding(false, true, start + SECOND);
+        assert_eq!(edge.stalled_at(), Some(start + 3 * SECOND));
+        assert_eq!(edge.wakes_at(), start + 3 * SECOND);
+        edge.acknowledged(3 * SECOND);
         assert_eq!(edge.stalled_at(), None);
         for (stalls, seconds) in [(1, 6), (3, 24), (9, 24)] {
             let mut next = liveness(start, stalls);
-            next.waits(false, true, start);
-            assert_eq!(next.stalled_at(), Some(start + seconds * S));
+            next.set_outstanding(false, true, start);
+            assert_eq!(next.stalled_at(), Some(start + seconds * SECOND));
         }
     }
 }

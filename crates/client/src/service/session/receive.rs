@@ -189,7 +189,7 @@ impl Service {
             .entry(conversation)
             .or_insert_with(|| MessageOrder::new(class, Some(joined_after)));
         if order.last().is_some_and(|last| last < joined.head_seq) {
-            order.unanswered();
+            order.retry_repair();
             self.pending_syncs.insert(conversation);
         }
         self.emit(Event::Joined(Box::new(joined)));

@@ -62,7 +62,9 @@ impl Service {
         let mut after = BTreeMap::new();
         while after.len() < most {
             let Some(conversation) = self.pending_syncs.pop_first() else { break };
-            if let Some(seq) = self.orders.get_mut(&conversation).and_then(|order| order.ask()) {
+            if let Some(seq) =
+                self.orders.get_mut(&conversation).and_then(|order| order.request_repair())
+            {
                 after.insert(conversation, SyncAfter::Seq(seq));
             }
         }
@@ -102,7 +104,7 @@ impl Service {
         for (conversation, after) in asked {
             let by_ver = matches!(after, SyncAfter::Ver(_));
             let head = done.heads.get(&conversation).copied();
-            self.settle(conversation, |order| order.answered(head));
+            self.settle(conversation, |order| order.finish_repair(head));
             if let (Some(seq), Some(ver)) = (head, done.vers.get(&conversation)) {
                 self.changes_answered(conversation, (seq, *ver), by_ver);
             }
@@ -171,7 +173,7 @@ impl Service {
         }
         for (conversation, after) in asked {
             match after {
-                SyncAfter::Seq(_) => self.settle(conversation, |order| order.unanswered()),
+                SyncAfter::Seq(_) => self.settle(conversation, |order| order.retry_repair()),
                 SyncAfter::Ver(ver) => drop(self.pending_changes.insert(conversation, ver)),
             }
         }
@@ -198,7 +200,7 @@ impl Service {
                 return;
             }
         }
-        if order.wants() {
+        if order.needs_repair() {
             self.pending_syncs.insert(conversation);
         }
     }

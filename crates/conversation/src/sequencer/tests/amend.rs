@@ -69,7 +69,7 @@ pub(super) fn read(log: &[Recorded], needed: &RequiredMessage) -> LoadedMessage 
 }
 
 /// Returns a group in which `ann` (the owner) and `bob` have each sent one message, and its log.
-fn talk() -> (Conversation, Vec<Recorded>) {
+fn group_with_two_messages() -> (Conversation, Vec<Recorded>) {
     let (mut group, mut log) = (group(), Vec::new());
     ask(&mut group, &mut log, "ann", send("a-1", "hello"));
     ask(&mut group, &mut log, "bob", send("b-1", "helo"));
@@ -88,7 +88,7 @@ fn revised(decision: &Decision) -> Message {
 
 #[test]
 fn only_the_author_can_edit_a_message() {
-    let (mut group, mut log) = talk();
+    let (mut group, mut log) = group_with_two_messages();
     let edited = ask(&mut group, &mut log, "bob", edit("e-1", 2, "hello"));
     let message = revised(&edited);
     assert_eq!((message.seq, message.draft.body.text()), (2, Some("hello")));
@@ -108,7 +108,7 @@ fn only_the_author_can_edit_a_message() {
 
 #[test]
 fn a_repeated_amendment_is_deduplicated_and_shares_its_id_space_with_sends() {
-    let (mut group, mut log) = talk();
+    let (mut group, mut log) = group_with_two_messages();
     let first = ack(&ask(&mut group, &mut log, "bob", edit("e-1", 2, "hello")));
     let again = ack(&ask(&mut group, &mut log, "bob", edit("e-1", 2, "hello")));
     assert_eq!(again, Ack { duplicate: true, ..first });
@@ -126,7 +126,7 @@ fn a_repeated_amendment_is_deduplicated_and_shares_its_id_space_with_sends() {
 
 #[test]
 fn a_retry_of_an_edited_message_is_recognised_from_its_row() {
-    let (mut group, mut log) = talk();
+    let (mut group, mut log) = group_with_two_messages();
     let message = revised(&ask(&mut group, &mut log, "bob", edit("e-1", 2, "hello")));
     let sent = draft("b-1", "helo");
     assert_eq!(crate::dedupe::fingerprint_of_message(&message), crate::dedupe::fingerprint(&sent));
@@ -134,7 +134,7 @@ fn a_retry_of_an_edited_message_is_recognised_from_its_row() {
 
 #[test]
 fn an_edit_keeps_the_attachments_and_a_deletion_lists_them() {
-    let (mut group, mut log) = talk();
+    let (mut group, mut log) = group_with_two_messages();
     let attachments = vec![wire::message::Attachment::unresolved("med_1")];
     let picture = Draft { attachments: attachments.clone(), ..draft("b-2", "") };
     ask(&mut group, &mut log, "bob", UserCommand::Send(picture).into());
@@ -147,7 +147,7 @@ fn an_edit_keeps_the_attachments_and_a_deletion_lists_them() {
 
 #[test]
 fn a_deleted_message_keeps_its_seq_and_loses_its_content() {
-    let (mut group, mut log) = talk();
+    let (mut group, mut log) = group_with_two_messages();
     ask(&mut group, &mut log, "ann", react("r-1", 2, "👍", true));
     assert_eq!(
         code(ask(&mut group, &mut log, "bob", delete("d-1", 1))),
@@ -166,7 +166,7 @@ fn a_deleted_message_keeps_its_seq_and_loses_its_content() {
 
 #[test]
 fn a_removed_author_can_no_longer_edit() {
-    let (mut group, mut log) = talk();
+    let (mut group, mut log) = group_with_two_messages();
     let remove =
         UserCommand::ChangeMembers { add: vec![], remove: vec![user("bob")], roles: vec![] };
     run(&mut group, "ann", remove);
@@ -178,7 +178,7 @@ fn a_removed_author_can_no_longer_edit() {
 
 #[test]
 fn a_reaction_counts_each_user_once() {
-    let (mut group, mut log) = talk();
+    let (mut group, mut log) = group_with_two_messages();
     let mut count = |by: &str, name: &str, emoji: &str, active| match ask(
         &mut group,
         &mut log,
@@ -208,7 +208,7 @@ fn a_reaction_counts_each_user_once() {
 
 #[test]
 fn reaction_limits_are_enforced() {
-    let (mut group, mut log) = talk();
+    let (mut group, mut log) = group_with_two_messages();
     for n in 0..REACTION_KINDS {
         let name = format!("r-{n}");
         let decision = ask(&mut group, &mut log, "ann", react(&name, 1, &name, true));
@@ -226,7 +226,7 @@ fn reaction_limits_are_enforced() {
 
 #[test]
 fn replies_in_a_thread_are_numbered_and_threads_do_not_nest() {
-    let (mut group, mut log) = talk();
+    let (mut group, mut log) = group_with_two_messages();
     let reply = |name: &str, thread| -> Command {
         UserCommand::Send(Draft { thread: Some(thread), ..draft(name, "re") }).into()
     };
@@ -241,7 +241,7 @@ fn replies_in_a_thread_are_numbered_and_threads_do_not_nest() {
 
 #[test]
 fn a_read_started_before_an_eviction_is_discarded() {
-    let (mut group, mut log) = talk();
+    let (mut group, mut log) = group_with_two_messages();
     for n in 3..=80 {
         ask(&mut group, &mut log, "ann", send(&format!("a-{n}"), "x"));
     }
@@ -267,25 +267,33 @@ fn a_read_started_before_an_eviction_is_discarded() {
 
 #[test]
 fn a_stranded_amendment_is_applied_to_the_current_message() {
-    let (mut lost, mut log) = talk();
+    let (mut lost, mut log) = group_with_two_messages();
     // The fork precedes message 2, which is recovered here as message 3.
-    let mut here = group();
-    run(&mut here, "ann", send("a-1", "hello"));
-    run(&mut here, "ann", send("a-2", "meanwhile"));
+    let mut survivor = group();
+    run(&mut survivor, "ann", send("a-1", "hello"));
+    run(&mut survivor, "ann", send("a-2", "meanwhile"));
     ask(&mut lost, &mut log, "bob", edit("e-1", 2, "hello"));
     ask(&mut lost, &mut log, "ann", react("r-1", 2, "👍", true));
     ask(&mut lost, &mut log, "ann", react("r-2", 1, "🎉", true));
-    let mut kept = vec![log[0].clone()];
+    let mut survivor_log = vec![log[0].clone()];
     for stranded in &log[1..] {
-        if let Some(needed) = here.needs_message_to_recover(stranded, 2) {
-            here.load_message(here.messages_generation(), &needed, read(&kept, &needed));
+        if let Some(needed) = survivor.needs_message_to_recover(stranded, 2) {
+            survivor.load_message(
+                survivor.messages_generation(),
+                &needed,
+                read(&survivor_log, &needed),
+            );
         }
-        let change = here.recover(moment(NOW, 2), stranded, None, 2).unwrap();
-        here.apply(&change, at(2, change.ver)).unwrap();
-        kept.push(change.into());
-        assert_eq!(here.recover(moment(NOW, 2), stranded, None, 2), None, "once");
+        let change = survivor.recover(moment(NOW, 2), stranded, None, 2).unwrap();
+        survivor.apply(&change, at(2, change.ver)).unwrap();
+        survivor_log.push(change.into());
+        assert_eq!(
+            survivor.recover(moment(NOW, 2), stranded, None, 2),
+            None,
+            "a change is recovered only once"
+        );
     }
-    let seqs: Vec<u64> = kept[1..]
+    let seqs: Vec<u64> = survivor_log[1..]
         .iter()
         .map(|change| match &change.event {
             Event::Message(message) => message.seq,
@@ -299,7 +307,7 @@ fn a_stranded_amendment_is_applied_to_the_current_message() {
 
 #[test]
 fn a_tenant_can_limit_the_edit_window() {
-    let (mut group, mut log) = talk();
+    let (mut group, mut log) = group_with_two_messages();
     let first = ask(&mut group, &mut log, "bob", edit("e-1", 2, "hello"));
     let until = |ms| DecisionContext { edit_window_ms: Some(1_000), ..moment(NOW + ms, 1) };
     let at = |ms, command| group.decide(until(ms), &actor("bob"), command, None);

@@ -5,29 +5,23 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use cli_io::out;
 use mesh::{Admission, MeshCa};
 use server::authority;
-use topology::World;
+use server::node_process::read_world;
 use wire::NodeId;
 
 const CERT: &str = "node.pem";
 const KEY: &str = "node.key.pem";
 
 /// Manage the certificate authority (CA) that authenticates nodes to each other
-#[derive(Args, Debug)]
+#[derive(Subcommand, Debug)]
 #[command(
     after_help = "Examples:\n  hearth admin ca init --dir ca\n  hearth admin ca issue --dir ca --node eu-west/core/1 --world \
                         world.toml --out eu-west-core-1"
 )]
-pub(crate) struct Options {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
-#[derive(Subcommand, Debug)]
-enum Verb {
+pub(crate) enum Command {
     /// Create a CA: ca.pem, which every node trusts, and ca.key.pem. Keep the key private, because
     /// anyone who has it can impersonate any node
     #[command(after_help = "Example:\n  hearth admin ca init --dir ca")]
@@ -73,7 +67,7 @@ enum Verb {
     /// Replace a node's certificate and key with new ones. The node uses them after a reload
     #[command(
         after_help = "Example:\n  hearth admin ca renew --dir ca --out eu-west-core-1 && curl -X POST -H \"authorization: \
-                            Bearer $SECRET\" http://127.0.0.1:9400/reload"
+                            Bearer $ADMIN_TOKEN\" http://127.0.0.1:9400/reload"
     )]
     Renew {
         /// Directory containing the CA
@@ -114,14 +108,14 @@ const DAYS: u32 = 90;
 ///
 /// # Errors
 /// Fails if an output already exists, or a file cannot be read or written.
-pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let (written, json) = match &options.verb {
-        Verb::Init { dir, force, json } => (init(dir, *force)?, *json),
-        Verb::Issue { dir, node, world, out, days, force, json } => {
+pub(crate) fn run(command: &Command) -> anyhow::Result<()> {
+    let (written, json) = match command {
+        Command::Init { dir, force, json } => (init(dir, *force)?, *json),
+        Command::Issue { dir, node, world, out, days, force, json } => {
             (issue(dir, node, world, (out, *days), *force)?, *json)
         }
-        Verb::Renew { dir, out, days, json } => (renew(dir, out, *days)?, *json),
-        Verb::Revoke { cert, list, json } => (revoke(cert, list)?, *json),
+        Command::Renew { dir, out, days, json } => (renew(dir, out, *days)?, *json),
+        Command::Revoke { cert, list, json } => (revoke(cert, list)?, *json),
     };
     let written: Vec<_> = written.iter().map(|path| path.display().to_string()).collect();
     if json {
@@ -154,10 +148,7 @@ fn issue(
     (out, days): (&Path, u32),
     force: bool,
 ) -> anyhow::Result<Vec<PathBuf>> {
-    let file = world.display();
-    let text =
-        fs::read_to_string(world).with_context(|| format!("cannot read the world file {file}"))?;
-    let world = World::parse(&text).map_err(|errors| anyhow::anyhow!("{file}: {errors}"))?;
+    let world = read_world(world)?;
     let node = world.node_named(node).context("--node")?;
     let ca = authority::load(dir)?;
     let there = [CERT, KEY, authority::CERT_FILE].map(|name| out.join(name));
@@ -219,6 +210,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use mesh::Identity;
+    use topology::World;
 
     use super::*;
 

@@ -3,19 +3,13 @@
 use std::path::PathBuf;
 
 use auth::{DevIssuer, StreamKey};
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use cli_io::out;
 
 /// Manage the token signing keys shared by all edges
-#[derive(Args, Debug)]
-#[command(after_help = "Example:\n  hearth admin keys init --dir keys")]
-pub(crate) struct Options {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(Subcommand, Debug)]
-enum Verb {
+#[command(after_help = "Example:\n  hearth admin keys init --dir keys")]
+pub(crate) enum Command {
     /// Create stream.pem, the key that signs stream tokens. An existing key is kept
     #[command(
         after_help = "Example:\n  hearth admin keys init --dir keys\nThen copy the directory to every edge, and make it readable only by the user that runs \
@@ -39,8 +33,8 @@ enum Verb {
 ///
 /// # Errors
 /// Fails if the directory is not writable or contains an invalid key file.
-pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let Verb::Init { dir, dev, json } = &options.verb;
+pub(crate) fn run(command: &Command) -> anyhow::Result<()> {
+    let Command::Init { dir, dev, json } = command;
     let stream = StreamKey::load_or_create(dir)?.public_key().kid();
     let dev = if *dev { Some(DevIssuer::load_or_create(dir)?.public_key().kid()) } else { None };
     if *json {
@@ -61,8 +55,7 @@ mod tests {
     #[test]
     fn existing_keys_are_kept() {
         let dir = tempfile::tempdir().unwrap();
-        let init =
-            |dev| run(&Options { verb: Verb::Init { dir: dir.path().into(), dev, json: false } });
+        let init = |dev| run(&Command::Init { dir: dir.path().into(), dev, json: false });
         init(false).unwrap();
         let first = StreamKey::load(dir.path()).unwrap().public_key();
         assert!(

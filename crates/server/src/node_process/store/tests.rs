@@ -63,6 +63,6 @@ fn missing_tables_are_summarized_and_other_issues_are_listed() {
     assert_eq!(
         told,
         "2 keyspaces or tables are missing: run hearth admin schema apply --config \
-         core.toml; also server c: set d"
+         core.toml | server c: set d"
     );
 }

@@ -29,9 +29,9 @@ fn append(path: &Path, lines: &str) -> io::Result<()> {
     file.lock()?;
     // A crash may have left a partial line. Its cursor did not advance, so the record is written
     // again.
-    let whole = whole_lines_bytes(&file)?;
-    file.set_len(whole)?;
-    if whole == 0
+    let complete_bytes = complete_lines_len(&file)?;
+    file.set_len(complete_bytes)?;
+    if complete_bytes == 0
         && let Some(folder) = fs::canonicalize(path)?.parent()
     {
         // The directory entry of a new file must be durable before the cursors are.
@@ -41,7 +41,7 @@ fn append(path: &Path, lines: &str) -> io::Result<()> {
     file.sync_data()
 }
 
-fn whole_lines_bytes(file: &fs::File) -> io::Result<u64> {
+fn complete_lines_len(file: &fs::File) -> io::Result<u64> {
     let (mut end, mut last) = (file.metadata()?.len(), [0]);
     while end > 0 {
         file.read_exact_at(&mut last, end - 1)?;

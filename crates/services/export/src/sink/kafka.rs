@@ -72,14 +72,17 @@ impl Sink for Kafka {
             Some(partitions) => partitions,
             None => self.connect().await?,
         };
-        let mut shares = vec![Vec::new(); partitions.len()];
+        let mut batches = vec![Vec::new(); partitions.len()];
         for record in records {
             // The last bytes of a conversation id are random or a hash, so they are evenly
             // distributed.
             let n = u128::from_be_bytes(record.conversation.unique) % partitions.len() as u128;
-            shares[n as usize].push(record);
+            batches[n as usize].push(record);
         }
-        try_join_all(partitions.iter().zip(shares).map(|(to, share)| produce(to, share))).await?;
+        try_join_all(
+            partitions.iter().zip(batches).map(|(partition, batch)| produce(partition, batch)),
+        )
+        .await?;
         self.partitions = Some(partitions);
         Ok(())
     }

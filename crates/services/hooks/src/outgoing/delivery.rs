@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tasks::Backoff;
 use tasks::clock::unix_ms;
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
@@ -67,8 +67,7 @@ impl Handle {
             dead_from_ver: None,
         };
         let (claim, claimed) = oneshot::channel();
-        let task =
-            outgoing.context.tasks.spawn_until_stop("webhook", Box::pin(delivery.run(claim)));
+        let task = outgoing.context.tasks.spawn_until_stop("webhook", delivery.run(claim));
         let woken_ver = first.map(|change| change.ver);
         (Self { mailbox, woken_ver, task: AbortOnDropHandle::new(task) }, claimed)
     }
@@ -103,13 +102,9 @@ struct MailboxState {
 }
 
 impl Mailbox {
-    fn state(&self) -> MutexGuard<'_, MailboxState> {
-        self.state.lock()
-    }
-
     /// Adds a change and wakes the delivery. Returns `false` if the mailbox is closed.
     fn put(&self, outgoing: &Outgoing, change: &Change) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.is_unread = true;
         if !state.is_retrying
             && state.originals.len() < ORIGINALS_MAX
@@ -122,14 +117,14 @@ impl Mailbox {
     }
 
     fn original(&self, read: &Change) -> Option<Box<Change>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.originals.retain(|ver, _| *ver >= read.ver);
         let (original, _) = state.originals.remove(&read.ver)?;
         (original.epoch == read.epoch).then_some(original)
     }
 
     fn set_retrying(&self, is_retrying: bool) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.is_retrying = is_retrying;
         if is_retrying {
             state.originals.clear();
@@ -139,7 +134,7 @@ impl Mailbox {
     /// Closes the mailbox unless it has an unread change. The lock ensures that every change either
     /// keeps this delivery running or starts the next one.
     fn close_if_read(&self) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.is_closed = !state.is_unread;
         state.is_closed
     }
@@ -185,7 +180,7 @@ impl Delivery {
                 }
             }
         }
-        *self.mailbox.state() = MailboxState { is_closed: true, ..MailboxState::default() };
+        *self.mailbox.state.lock() = MailboxState { is_closed: true, ..MailboxState::default() };
         // If this fails, the remaining cursor is resumed and released later.
         let _ = self.store(Cursor::release).await;
     }
@@ -224,7 +219,7 @@ impl Delivery {
 
     /// Posts the events in one page of changes, stopping at the first that must be retried.
     async fn page(&mut self) -> Result<Next, Refusal> {
-        self.mailbox.state().is_unread = false;
+        self.mailbox.state.lock().is_unread = false;
         let Some(receiver) = self.receiver().await? else { return Ok(Next::End) };
         let (subscription, _permit) = (&receiver.subscription, receiver.requests.acquire().await);
         if self.outgoing.suspended.users(&self.tenant).await?.contains(&subscription.owner) {
@@ -272,7 +267,7 @@ impl Delivery {
     async fn read(&self, subscription: &Subscription) -> Result<Answer, Refusal> {
         let (tenant, user) = (self.tenant.clone(), subscription.owner.clone());
         let reader = subscription.conversation.map(|_| Actor { tenant, user, device: None });
-        let limit = if self.mailbox.state().is_retrying { 1 } else { PAGE_CHANGES };
+        let limit = if self.mailbox.state.lock().is_retrying { 1 } else { PAGE_CHANGES };
         let query = Query::Changes { after_ver: self.cursor.ver, limit };
         self.outgoing.context.query(self.cursor.conversation, reader, query).await
     }

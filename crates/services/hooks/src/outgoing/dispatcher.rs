@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use async_trait::async_trait;
 use conversation::log::LogFrame;
 use futures_util::future::try_join_all;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::clock::unix_ms;
 use tokio_util::task::AbortOnDropHandle;
@@ -51,7 +51,7 @@ impl Dispatcher {
         let Some(active) = subscriptions.active(&tenant, at_ms).await? else {
             return Ok(claims);
         };
-        let (mut deliveries, conversation) = (lock(&self.deliveries), change.conversation);
+        let (mut deliveries, conversation) = (self.deliveries.lock(), change.conversation);
         let existing = active.of(conversation).filter(|it| it.subscription.created_ms < at_ms);
         for receiver in existing.filter(|it| it.subscription.wants(change)) {
             let key = (receiver.subscription.id.clone(), conversation);
@@ -143,10 +143,6 @@ async fn resume(
     for cursor in cursors.into_iter().flatten().filter(|cursor| cursor.shard == shard) {
         let key = (cursor.subscription.clone(), cursor.conversation);
         let start = || Handle::start(&outgoing, &tenant, cursor, None).0;
-        lock(&deliveries).entry(key).or_insert_with(start);
+        deliveries.lock().entry(key).or_insert_with(start);
     }
-}
-
-fn lock(deliveries: &Mutex<Deliveries>) -> MutexGuard<'_, Deliveries> {
-    deliveries.lock()
 }

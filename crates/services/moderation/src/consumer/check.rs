@@ -100,11 +100,6 @@ impl Check {
 
 /// Retries a step for as long as it fails with a retryable error.
 async fn retry<T, F: Future<Output = Result<T, Refusal>>>(step: impl Fn() -> F) -> F::Output {
-    let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
-    loop {
-        match step().await {
-            Err(refusal) if refusal.code.is_retryable() => backoff.pause().await,
-            outcome => return outcome,
-        }
-    }
+    let backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
+    tasks::retry::forever(backoff, |refusal: &Refusal| refusal.code.is_retryable(), step).await
 }

@@ -49,7 +49,7 @@ impl Checks {
         };
         let (overdue, (pass, passed)) = (self.overdue.clone(), oneshot::channel());
         let mut check = Box::pin(check);
-        tasks.spawn_until_stop("moderation check", async move {
+        tasks.spawn_unboxed_until_stop("moderation check", async move {
             let is_done = timeout(OVERDUE_AFTER, &mut check).await.is_ok();
             // The receiver is gone if the shard's term has ended.
             _ = pass.send(());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Request;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::Deserialize;
 use service::{Chosen, ServiceContext};
 use tasks::Backoff;
@@ -55,7 +55,7 @@ impl ClassifierClient {
         classifier: &Classifier,
         body: Bytes,
     ) -> Option<f64> {
-        if !self.failures().admit(Instant::now()) {
+        if !self.failures.lock().admit(Instant::now()) {
             return None;
         }
         let tries = async {
@@ -71,14 +71,10 @@ impl ClassifierClient {
             None
         };
         let score = timeout(TIMEOUT, Box::pin(tries)).await.ok().flatten();
-        if self.failures().note(score.is_some(), Instant::now()) == FAILURES_MAX {
+        if self.failures.lock().note(score.is_some(), Instant::now()) == FAILURES_MAX {
             tracing::warn!(%tenant, "the classifier is failing, messages are not being classified");
         }
         score
-    }
-
-    fn failures(&self) -> MutexGuard<'_, Failures> {
-        self.failures.lock()
     }
 }
 

@@ -21,7 +21,7 @@ use crate::registration::Environment;
 
 /// Time for which a provider token is reused. Apple rejects a token that is renewed within 20
 /// minutes or is older than 60.
-const TOKEN_USE_S: u64 = 40 * 60;
+const TOKEN_REUSE_S: u64 = 40 * 60;
 
 pub(crate) struct Apns {
     key: Es256,
@@ -74,7 +74,7 @@ impl Apns {
         let now_s = unix_time().as_secs();
         let head = Request::post(format!("{url}/3/device/{token}"))
             .header("authorization", self.authorization(now_s))
-            .header("apns-id", id(token, notification))
+            .header("apns-id", apns_id(token, notification))
             .header("apns-topic", topic)
             .header("apns-push-type", push_type)
             .header("apns-priority", priority)
@@ -85,7 +85,7 @@ impl Apns {
 
     fn authorization(&self, now_s: u64) -> String {
         let mut cached = self.authorization.lock();
-        if now_s.abs_diff(cached.0) >= TOKEN_USE_S {
+        if now_s.abs_diff(cached.0) >= TOKEN_REUSE_S {
             let claims = json!({"iss": self.team_id, "iat": now_s});
             *cached = (now_s, format!("bearer {}", self.key.sign(Some(&self.key_id), &claims)));
         }
@@ -94,7 +94,7 @@ impl Apns {
 }
 
 /// Returns a UUID that is the same for all attempts of one push.
-fn id(token: &str, Notification { kind, tag, seq, .. }: &Notification) -> String {
+fn apns_id(token: &str, Notification { kind, tag, seq, .. }: &Notification) -> String {
     let name = json!([token, kind, tag, seq]).to_string();
     let hex = HEXLOWER.encode(digest(&SHA256, name.as_bytes()).as_ref());
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..32]].join("-")

@@ -6,7 +6,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tantivy::directory::error::{OpenDirectoryError, OpenReadError};
 use tantivy::{Index, IndexReader, IndexSettings, ReloadPolicy, TantivyError};
 use tokio::sync::Semaphore;
@@ -55,7 +55,7 @@ impl Folder {
 
     /// Returns the index reader, or `None` before the first commit.
     pub(super) fn reader(&self) -> Result<Option<IndexReader>, EngineError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.exists && state.reader.is_none() {
             state.reader = Some(reader_of(&Index::open_in_dir(&self.path)?)?);
         }
@@ -72,16 +72,12 @@ impl Folder {
             IndexSettings { docstore_compress_dedicated_thread: false, ..IndexSettings::default() };
         let index = Index::builder().schema(FIELDS.schema.clone()).settings(settings);
         let reader = reader_of(&index.create_in_dir(&self.path)?)?;
-        *self.state() = State { exists: true, reader: Some(reader.clone()) };
+        *self.state.lock() = State { exists: true, reader: Some(reader.clone()) };
         Ok(reader)
     }
 
     pub(super) fn close(&self) {
-        self.state().reader = None;
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
+        self.state.lock().reader = None;
     }
 }
 

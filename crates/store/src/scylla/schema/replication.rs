@@ -20,59 +20,60 @@ impl Schema<'_> {
         zone: ZoneId,
         keyspace: &str,
     ) -> Result<Option<SchemaIssue>, SchemaError> {
-        let question = format!(
+        let query = format!(
             "SELECT replication FROM system_schema.keyspaces WHERE keyspace_name = '{keyspace}'"
         );
-        let found: Vec<(BTreeMap<String, String>,)> = self.read(&question).await?;
-        let Some((mut there,)) = found.into_iter().next() else {
+        let found: Vec<(BTreeMap<String, String>,)> = self.read(&query).await?;
+        let Some((mut actual,)) = found.into_iter().next() else {
             return Ok(Some(missing(format!("keyspace {keyspace} does not exist"))));
         };
         let keyspace = format!("keyspace {keyspace} of zone {}", zone.0);
-        let class = there.remove("class").unwrap_or_default();
+        let class = actual.remove("class").unwrap_or_default();
         if class != STRATEGY {
             return Ok(Some(SchemaIssue {
                 what: format!("{keyspace} uses the replication strategy {class}"),
                 hint: "Hearth did not create this keyspace: set a unique [store] prefix".into(),
             }));
         }
-        let there = there
+        let actual = actual
             .into_iter()
             .map(|(datacenter, copies)| (datacenter, copies.parse().unwrap_or_default()))
             .collect();
-        let wanted = named(self.options, zone);
-        let wanted =
-            wanted.into_iter().map(|name| (name.to_owned(), self.options.copies)).collect();
-        Ok(difference(&keyspace, &there, &wanted))
+        let configured = named(self.options, zone);
+        let configured =
+            configured.into_iter().map(|name| (name.to_owned(), self.options.copies)).collect();
+        Ok(difference(&keyspace, &actual, &configured))
     }
 }
 
-fn difference(keyspace: &str, there: &Copies, wanted: &Copies) -> Option<SchemaIssue> {
-    if there == wanted {
+fn difference(keyspace: &str, actual: &Copies, configured: &Copies) -> Option<SchemaIssue> {
+    if actual == configured {
         return None;
     }
     let what = format!(
         "{keyspace} has copies in {{{}}}, but the configuration specifies {{{}}}",
-        list(there),
-        list(wanted)
+        format_copies(actual),
+        format_copies(configured)
     );
-    let first = "set [store] copies and datacenters, and the zone's regions in the world file, to the \
-     values the keyspace was created with";
-    let gives_up = there.iter().any(|(name, copies)| wanted.get(name).is_none_or(|it| it < copies));
-    let hint = if gives_up {
-        format!("{first}. To remove copies permanently, see docs/guides/database.md")
+    let match_existing = "set [store] copies and datacenters, and the zone's regions in the \
+        world file, to the values the keyspace was created with";
+    let removes_replicas =
+        actual.iter().any(|(name, copies)| configured.get(name).is_none_or(|it| it < copies));
+    let hint = if removes_replicas {
+        format!("{match_existing}. To remove copies permanently, see docs/guides/database.md")
     } else {
         let name = keyspace.split(' ').nth(1).unwrap_or_default();
         format!(
-            "{first}. Or, to add copies: stop all cores, run ALTER KEYSPACE {name} WITH \
+            "{match_existing}. Or, to add copies: stop all cores, run ALTER KEYSPACE {name} WITH \
              replication = {{'class': 'NetworkTopologyStrategy', {}}}, run a full repair, \
              and restart the cores",
-            list(wanted)
+            format_copies(configured)
         )
     };
     Some(SchemaIssue { what, hint })
 }
 
-fn list(copies: &Copies) -> String {
+fn format_copies(copies: &Copies) -> String {
     let entries: Vec<_> = copies.iter().map(|(name, n)| format!("'{name}': {n}")).collect();
     entries.join(", ")
 }
@@ -81,23 +82,23 @@ fn list(copies: &Copies) -> String {
 mod tests {
     use super::*;
 
-    fn hint(there: &[(&str, usize)], wanted: &[(&str, usize)]) -> Option<String> {
-        let copies = |list: &[(&str, usize)]| -> Copies {
-            list.iter().map(|(name, copies)| ((*name).to_owned(), *copies)).collect()
+    fn hint(actual: &[(&str, usize)], configured: &[(&str, usize)]) -> Option<String> {
+        let copies = |entries: &[(&str, usize)]| -> Copies {
+            entries.iter().map(|(name, copies)| ((*name).to_owned(), *copies)).collect()
         };
-        difference("keyspace z_1 of zone 1", &copies(there), &copies(wanted))
-            .map(|wrong| wrong.hint)
+        difference("keyspace z_1 of zone 1", &copies(actual), &copies(configured))
+            .map(|issue| issue.hint)
     }
 
     #[test]
     fn a_suggested_fix_never_removes_a_replica() {
-        let there = [("dc1", 2), ("dc2", 2)];
-        assert_eq!(hint(&there, &there), None);
+        let actual = [("dc1", 2), ("dc2", 2)];
+        assert_eq!(hint(&actual, &actual), None);
         for fewer in [&[("dc1", 2)][..], &[("dc1", 2), ("dc2", 1)], &[("dc1", 2), ("dc3", 2)]] {
-            let hint = hint(&there, fewer).unwrap();
+            let hint = hint(&actual, fewer).unwrap();
             assert!(hint.contains("was created with") && !hint.contains("ALTER"), "{hint}");
         }
-        let more = hint(&there, &[("dc1", 2), ("dc2", 2), ("dc3", 2)]).unwrap();
+        let more = hint(&actual, &[("dc1", 2), ("dc2", 2), ("dc3", 2)]).unwrap();
         assert!(more.contains("ALTER KEYSPACE z_1 WITH") && more.contains("'dc3': 2"), "{more}");
     }
 }
